@@ -9,7 +9,7 @@ import pulumi
 
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.machines.kinds import machine_for
-from proxmox_swarm.components.member_group import MemberGroup, Order
+from proxmox_swarm.components.nodes.member_group import MemberGroup, Order
 from proxmox_swarm.providers.swarm.autolock import Autolock
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotation
 from proxmox_swarm.providers.swarm.cluster import Cluster
@@ -20,6 +20,8 @@ from proxmox_swarm.providers.swarm.undeclared import Undeclared
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import Kind
 
+#: The Pulumi type of the component.
+QUORUM_TYPE = Kind.MANAGER_QUORUM.value
 NOT_ENGINE_SETTINGS = (
     "adopt",
     "undeclared",

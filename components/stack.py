@@ -14,9 +14,9 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components import login
-from proxmox_swarm.components.internal.workloads import builds, own_stack, service_fields
-from proxmox_swarm.components.internal.workloads.contents import Value, make_configs, make_secrets
-from proxmox_swarm.components.internal.workloads.shared_objects import Shared, SharedNetwork
+from proxmox_swarm.components.docker_stacks import builds, own_stack, service_fields
+from proxmox_swarm.components.docker_stacks.contents import Value, make_configs, make_secrets
+from proxmox_swarm.components.docker_stacks.shared_objects import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
 from proxmox_swarm.components.swarm_ref import SwarmRef, VersionedObject
 from proxmox_swarm.compose import capacity

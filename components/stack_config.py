@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pulumi
 
-from proxmox_swarm.components.internal import command_secrets
-from proxmox_swarm.components.internal.workloads.planned import encrypted_env as encrypted_env
+from proxmox_swarm.components.docker_stacks import command_secrets
+from proxmox_swarm.components.docker_stacks.planned import encrypted_env as encrypted_env
 from proxmox_swarm.providers.workarounds import all_config
 from proxmox_swarm.settings import Settings, SettingsError, from_pulumi_config, includes, reader
 from proxmox_swarm.settings.secret_commands import commands_of
@@ -34,3 +34,7 @@ def read_settings() -> Settings:
         return replace(settings, secret_commands={name: str(command) for name, command in commands.items()})
     except SettingsError as error:
         raise pulumi.RunError(str(error)) from None
+
+
+#: The former name of ``read_settings``.
+declared = read_settings

@@ -9,12 +9,12 @@ from typing import Any, cast
 
 import pulumi
 
-from proxmox_swarm.components import phases
-from proxmox_swarm.components.cluster_nodes import ClusterNodes
-from proxmox_swarm.components.deployment import Deployment
-from proxmox_swarm.components.internal.node_plan import NodePlan
 from proxmox_swarm.components.node_ref import NodeRef
-from proxmox_swarm.components.outputs import outputs
+from proxmox_swarm.components.nodes.cluster_nodes import ClusterNodes
+from proxmox_swarm.components.nodes.node_plan import NodePlan
+from proxmox_swarm.components.planning import phases
+from proxmox_swarm.components.planning.deployment import Deployment
+from proxmox_swarm.components.planning.outputs import outputs
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.components.workloads import Workloads
 from proxmox_swarm.compose.capacity import DeclaredNode

@@ -8,7 +8,7 @@ from functools import partial
 
 import pulumi
 
-from proxmox_swarm.components.former_names import former_field
+from proxmox_swarm.components.base.former_names import former_field
 from proxmox_swarm.components.node_ref import NodeRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.base.inputs import Addresses

@@ -7,9 +7,12 @@ from collections.abc import Container, Sequence
 import pulumi
 
 from proxmox_swarm.components.machines.base import Lane, Machine
-from proxmox_swarm.components.member_group import MemberGroup, Order
+from proxmox_swarm.components.nodes.member_group import MemberGroup, Order
 from proxmox_swarm.providers.swarm.cluster import Cluster
 from proxmox_swarm.state import Kind
+
+#: The Pulumi type of the component.
+POOL_TYPE = Kind.WORKER_POOL.value
 
 
 class WorkerPool(MemberGroup):

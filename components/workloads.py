@@ -8,15 +8,15 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.components.cluster_nodes import ClusterNodes
-from proxmox_swarm.components.internal import command_secrets
-from proxmox_swarm.components.internal.workloads.contents import Value, make_secrets
-from proxmox_swarm.components.internal.workloads.data_plan import Proposals
-from proxmox_swarm.components.internal.workloads.handover import Handover
-from proxmox_swarm.components.internal.workloads.planned import Planned, plan
-from proxmox_swarm.components.internal.workloads.shared_objects import Shared
-from proxmox_swarm.components.internal.workloads.volumes import StackChange
+from proxmox_swarm.components.docker_stacks import command_secrets
+from proxmox_swarm.components.docker_stacks.contents import Value, make_secrets
+from proxmox_swarm.components.docker_stacks.data_plan import Proposals
+from proxmox_swarm.components.docker_stacks.handover import Handover
+from proxmox_swarm.components.docker_stacks.planned import Planned, plan
+from proxmox_swarm.components.docker_stacks.shared_objects import Shared
+from proxmox_swarm.components.docker_stacks.volumes import StackChange
 from proxmox_swarm.components.login import Login
+from proxmox_swarm.components.nodes.cluster_nodes import ClusterNodes
 from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import capacity

@@ -6,8 +6,7 @@ Import those three packages inside the function that calls them. The program and
 provider, and a preview without changes needs almost nothing from those packages.
 """
 
-import sys
-
+from proxmox_swarm.common import module_alias
 from proxmox_swarm.providers import state_paths
 
-sys.meta_path.append(state_paths.Finder())
+module_alias.install(state_paths.real_module)

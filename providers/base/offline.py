@@ -1,4 +1,4 @@
-"""The providers' handling of workers that may be offline. The program's part is in ``components/internal/offline.py``.
+"""The providers' handling of workers that may be offline. The program's part is in ``components/nodes/offline.py``.
 
 Pulumi compares a dynamic resource's outputs with its new inputs, so a change stays pending for as long as the outputs
 are kept. Resources without the input ``may_be_offline`` pass through unchanged.

@@ -1,6 +1,6 @@
 """Report the data of a node from a provider's ``diff``.
 
-The program examines the changes that it can predict, before any node is touched (``components/checks/node_events.py``).
+The program examines the changes that it can predict, before any node is touched (``planning/checks/node_events.py``).
 Only a provider learns of a drain, of what a preview's refresh finds, and of ``pulumi up --replace``.
 """
 

@@ -36,7 +36,8 @@ PROGRAM = """
 import os, pathlib, pulumi
 from pulumi.dynamic import Resource
 from provider import Provider
-from proxmox_swarm.components.internal import recorded, refresh_verdict
+from proxmox_swarm.components.base import recorded
+from proxmox_swarm.components.planning import refresh_verdict
 from proxmox_swarm.settings.run_options import RunOptions
 
 class Thing(Resource):

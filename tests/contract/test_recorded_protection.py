@@ -13,7 +13,7 @@ pytestmark = pytest.mark.end_to_end
 
 PROGRAM = """
 import pathlib, pulumi
-from proxmox_swarm.components.internal import recorded
+from proxmox_swarm.components.base import recorded
 from proxmox_swarm.state import Kind, protection
 
 pathlib.Path("seen").write_text(str(protection._recorded(recorded.read_sync())))

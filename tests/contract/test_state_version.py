@@ -15,7 +15,7 @@ __all__ = ["project"]
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-from proxmox_swarm.components.internal import recorded
+from proxmox_swarm.components.base import recorded
 from proxmox_swarm.providers.workloads.generated import Generated
 
 recorded.read_sync()

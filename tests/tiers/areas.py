@@ -138,17 +138,21 @@ AREAS = {
     "plan/": [TRANSITIONS, "lab/up/test_plan_*", "lab/hosts/test_plan_on_hosts", TUTORIAL],
     **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
     "state/": [*RUNNER, "lab/recovery/*", "lab/hosts/test_recovery_on_hosts", "lab/hosts/test_changing_addresses"],
-    "components/checks/": [*RUNS, DATA_LOSS, TUTORIAL, UPGRADE],
+    "components/planning/checks/": [*RUNS, DATA_LOSS, TUTORIAL, UPGRADE],
     "selftest/": ["lab/up/test_selftest*"],
     "components/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE],
     "components/node_command": ["contract/test_other_providers"],
     "components/node_ref": ["contract/test_other_providers"],
-    "components/internal/": [*RUNS, "lab/quorum/test_rolling_update", UPGRADE],
+    **{
+        f"components/{folder}/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE]
+        for folder in ("base", "nodes", "planning")
+    },
+    "components/virtual_machine": [*RUNS, *VMS, UPGRADE],
     "components/machines/": [*RUNS, *VMS, "lab/up/test_preview_equals_up", UPGRADE],
     "components/machines/proxmox/imported_vm": ["lab/nodes/test_import_running_swarm"],
     "components/features/": [*RUNS, *VIRTUAL_IP, UPGRADE],
     "components/features/ldap": LDAP,
-    "components/internal/engine_upgrade": PACKAGES,
+    "components/planning/engine_upgrade": PACKAGES,
     "components/features/firewall": FIREWALL,
     "components/features/hook": HOOKS,
     "components/features/mount": MOUNTS,
@@ -157,8 +161,8 @@ AREAS = {
     "components/service": [*SERVICES, UPGRADE],
     "components/stack.py": [*SERVICES, *OBJECTS, UPGRADE],
     "components/swarm_ref": ["lab/stacks/test_example_app"],
-    "components/internal/workloads/": [*RUNS, *SERVICES, *OBJECTS, UPGRADE],
-    "components/internal/ssh_keys": SSH_KEYS,
+    "components/docker_stacks/": [*RUNS, *SERVICES, *OBJECTS, UPGRADE],
+    "components/planning/ssh_keys": SSH_KEYS,
     "components/workloads": [*SERVICES, *OBJECTS, UPGRADE],
     "docs/tutorial.md": [TUTORIAL],
     "examples/": [*SETUP, "lab/stacks/test_example_app"],
@@ -192,13 +196,15 @@ AREAS = {
     "host/remote/features/virtual_ip": VIRTUAL_IP,
     "host/remote/volume_data": ["lab/stacks/test_volume_*"],
     **dict.fromkeys(
-        ["host/presence", "components/internal/offline", "components/offline_node", "providers/base/offline"], HOSTS
+        ["host/presence", "components/nodes/offline", "components/nodes/offline_node", "providers/base/offline"], HOSTS
     ),
     "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
     **dict.fromkeys(["host/claim", "host/remote/host_claim", "swarm/membership/admission"], HOSTS),
-    **dict.fromkeys(["components/checks/host_", "providers/nodes/host_claim", "providers/swarm/departure"], HOSTS),
+    **dict.fromkeys(
+        ["components/planning/checks/host_", "providers/nodes/host_claim", "providers/swarm/departure"], HOSTS
+    ),
     **dict.fromkeys(["setup/hosts", "setup/host_stack", "cli/commands/hosts", "cli/host_keys", "host/ssh/scan"], HOSTS),
     **dict.fromkeys(["host/prerequisites", "operations/host_checks", "runner/project_file"], HOSTS),
     **dict.fromkeys(["lab/bare_hosts", "lab/host_cli", "components/machines/existing_host"], HOSTS),
@@ -211,7 +217,7 @@ AREAS = {
             "components/features/route_wait",
             "providers/base/logins",
             "host/remote/label_facts",
-            "components/internal/fact_labels",
+            "components/planning/fact_labels",
             "providers/swarm/member_facts",
         ],
         HOSTS,
@@ -247,7 +253,7 @@ AREAS = {
     "proxmox/firewall": FIREWALL,
     "settings/": ["lab/up/test_first_up", UPGRADE],
     **dict.fromkeys(["cli/commands/secret", "cli/secret_input", "operations/secrets", "runner/encryption"], SECRETS),
-    **dict.fromkeys(["settings/secret_commands", "runner/secret_values", "components/internal/command_"], SECRETS),
+    **dict.fromkeys(["settings/secret_commands", "runner/secret_values", "components/docker_stacks/command_"], SECRETS),
     "settings/checks/": JOURNEYS,
     "settings/daemon/": ["lab/up/test_first_up"],
     "settings/rules/": JOURNEYS,
@@ -296,10 +302,11 @@ AREAS = {
     **{path: [BUILD] for path in ("compose/translate/migrations", "operations/stacks/run")},
     **{
         f"{folder}/deploy": [DEPLOY, BUILD]
-        for folder in ("cli/commands", "operations/stacks", "runner/operations", "components")
+        for folder in ("cli/commands", "operations/stacks", "runner/operations", "components/planning")
     },
     **{
-        path: [DEPLOY] for path in ("state/deploy_scope", "components/internal/kept", "components/checks/other_changes")
+        path: [DEPLOY]
+        for path in ("state/deploy_scope", "components/planning/kept", "components/planning/checks/other_changes")
     },
     "swarm/membership/drain": [*MEMBERS, REQUESTS, WAITING],
     "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL],
@@ -311,7 +318,7 @@ AREAS = {
     },
     **{
         path: [DATA_LOSS, TRANSITIONS]
-        for path in ("swarm/services/node_data", "providers/nodes/node_data", "components/checks/node_events")
+        for path in ("swarm/services/node_data", "providers/nodes/node_data", "components/planning/checks/node_events")
     },
     **{path: [WAITING] for path in ("swarm/services/local_data", "swarm/services/rollout/data_health")},
     "swarm/status/": [WAITING, "lab/recovery/test_status*", "lab/up/test_first_up"],

@@ -1,9 +1,8 @@
-"""List the public interface, one name per line. The script also runs with an older release on PYTHONPATH."""
+"""List the public interface, one name per line."""
 
 import ast
 import importlib
 import inspect
-import pkgutil
 import re
 import sys
 from pathlib import Path
@@ -11,6 +10,11 @@ from pathlib import Path
 import typer
 
 PACKAGE = "proxmox_swarm"
+#: The modules of ``components`` whose new names are public. Any other module keeps only the names already recorded.
+COMPONENTS = (
+    *("login", "manager_quorum", "node_command", "node_ref", "program", "service", "stack", "stack_config"),
+    *("swarm_cluster", "swarm_ref", "virtual_machine", "worker_pool", "workloads"),
+)
 
 
 def commands(words, command):
@@ -29,7 +33,7 @@ def settings_keys():
 
 
 def outputs():
-    function = ast.parse(inspect.getsource(_module("components.outputs").outputs))
+    function = ast.parse(inspect.getsource(_module("components.planning.outputs").outputs))
     mappings = [function.body[0].body[-1].value]
     for mapping in mappings:
         for key, value in zip(mapping.keys, mapping.values, strict=True):
@@ -40,8 +44,7 @@ def outputs():
 
 
 def python_names():
-    components = [one.name for one in pkgutil.iter_modules(_module("components").__path__) if not one.ispkg]
-    for path in ("settings", "lab", *(f"components.{name}" for name in components)):
+    for path in ("settings", "lab", *(f"components.{name}" for name in COMPONENTS)):
         module = _module(path)
         for name in _public(getattr(module, "__all__", None) or _defined_in(module)):
             value = getattr(module, name)

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.effects import announce
+from proxmox_swarm.components.base.effects import announce
 from proxmox_swarm.components.machines.proxmox import disks
 from proxmox_swarm.proxmox import devices, failover, ownership
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError

@@ -1,4 +1,4 @@
-"""The checks of ``components.checks`` that concern VMs."""
+"""The checks of ``planning.checks`` that concern VMs."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ import pulumi
 from proxmox_swarm.components.machines.base import Capacity, Context, Lane, Machine, Resources
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.machines.proxmox.platform import ProxmoxPlatform, vm_address
-from proxmox_swarm.components.machines.proxmox.virtual_machine import VirtualMachine, VirtualMachineArgs
+from proxmox_swarm.components.virtual_machine import VirtualMachine, VirtualMachineArgs
 from proxmox_swarm.providers.nodes.first_boot import FirstBoot
 from proxmox_swarm.providers.nodes.node_data import guard_input
 from proxmox_swarm.settings import schema

@@ -9,7 +9,7 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import counted
-from proxmox_swarm.components.checks import from_state
+from proxmox_swarm.components.planning.checks import from_state
 from proxmox_swarm.host import engine_faults
 from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.operations import host_checks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from proxmox_swarm.common.errors import HostError, Unreachable
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.components.checks import host_admission
+from proxmox_swarm.components.planning.checks import host_admission
 from proxmox_swarm.host import prerequisites
 from proxmox_swarm.settings.model import HostNode, Settings
 from proxmox_swarm.state import State

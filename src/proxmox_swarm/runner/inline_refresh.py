@@ -1,7 +1,7 @@
 """Refresh inside ``pulumi up`` or ``pulumi preview``, which saves a whole run of Pulumi if nothing has drifted.
 
 The command and the program base their decisions on the stored state, and ``--refresh`` stores nothing before the program
-starts. The program therefore waits for a verdict (``components/internal/refresh_verdict.py``). If the refresh finds no
+starts. The program therefore waits for a verdict (``components/planning/refresh_verdict.py``). If the refresh finds no
 difference, those decisions are valid and the program continues. Otherwise it exits before it declares any resource.
 """
 

@@ -77,7 +77,7 @@ class DeployScope:
 
         dependents = _dependents(targets, recorded)
         needed = {urn for urn, r in recorded.items() if _is_referenced(r, specs.values())}
-        # A user's own resources are registered in parallel, so what they need must come first; see internal/kept.py.
+        # A user's own resources are registered in parallel, so what they need must come first; see planning/kept.py.
         added = (r for urn, r in recorded.items() if not (r.in_cluster or urn.within(Kind.WORKLOADS)))
         needed |= {
             urn for r in added for urn in r.dependencies if recorded[urn].in_cluster and recorded[urn].is_dynamic

@@ -53,7 +53,7 @@ class UndeclaredNode:
 
 @dataclass(frozen=True)
 class StackOutputs:
-    """The outputs that ``components.outputs`` exports. ``values`` is empty until an `up` completes."""
+    """The outputs that ``components.planning.outputs`` exports. ``values`` is empty until an `up` completes."""
 
     values: Json = field(repr=False)
 

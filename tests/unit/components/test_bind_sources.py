@@ -9,8 +9,8 @@ import pulumi
 import pytest
 
 from proxmox_swarm.common.errors import Unreachable
-from proxmox_swarm.components.checks import bind_sources
-from proxmox_swarm.components.internal.workloads import planned
+from proxmox_swarm.components.docker_stacks import planned
+from proxmox_swarm.components.planning.checks import bind_sources
 from proxmox_swarm.host import paths
 from tests.unit.components.test_workload_checks import PINNED, SETTINGS, refused, stack, warnings  # noqa: F401
 

@@ -9,8 +9,8 @@ from typing import Any
 import pulumi
 import pytest
 
-from proxmox_swarm.components.internal import engine_upgrade
-from proxmox_swarm.components.internal.recorded import read
+from proxmox_swarm.components.base.recorded import read
+from proxmox_swarm.components.planning import engine_upgrade
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.membership import engine_upgrade as domain

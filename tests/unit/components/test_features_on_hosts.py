@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.components.checks.node_events import _events
+from proxmox_swarm.components.planning.checks.node_events import _events
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.providers.base import provider_run
 from proxmox_swarm.providers.swarm.cluster_settings import ClusterSettingsProvider

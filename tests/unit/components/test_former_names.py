@@ -11,7 +11,7 @@ import pytest
 
 from proxmox_swarm.components.features import firewall, glusterfs
 from proxmox_swarm.components.machines.proxmox import rebuild
-from proxmox_swarm.components.node import SwarmNode
+from proxmox_swarm.components.nodes.node import SwarmNode
 from proxmox_swarm.components.swarm_ref import Named, SwarmRef, VersionedObject
 from proxmox_swarm.components.virtual_machine import VirtualMachineArgs
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from proxmox_swarm.components.internal.workloads import handover
+from proxmox_swarm.components.docker_stacks import handover
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.plan.handover import with_handovers
 from proxmox_swarm.plan.model import Impact

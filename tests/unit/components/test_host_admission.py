@@ -10,7 +10,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, Unreachable
 from proxmox_swarm.common.finding import refusals_in
-from proxmox_swarm.components.checks import host_admission
+from proxmox_swarm.components.planning.checks import host_admission
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.host import claim
 from proxmox_swarm.host.ssh import connection

@@ -4,7 +4,7 @@ import pytest
 
 from proxmox_swarm.common.errors import AuthenticationFailed, HostKeyMismatch, Unreachable
 from proxmox_swarm.common.finding import refusals_in
-from proxmox_swarm.components.checks import host_logins
+from proxmox_swarm.components.planning.checks import host_logins
 from proxmox_swarm.host.ssh import connection
 from proxmox_swarm.state import Kind
 from tests.unit.settings.test_existing_hosts import only_hosts

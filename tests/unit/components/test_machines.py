@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from proxmox_swarm.components import cluster_nodes, manager_quorum
+from proxmox_swarm.components import manager_quorum
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.kinds import machine_for
+from proxmox_swarm.components.nodes import cluster_nodes
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from tests.unit.components.graph import prod, run
 

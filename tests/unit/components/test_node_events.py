@@ -10,9 +10,9 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.components.checks import node_events
-from proxmox_swarm.components.internal.workloads.planned import Planned
+from proxmox_swarm.components.docker_stacks.planned import Planned
 from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
+from proxmox_swarm.components.planning.checks import node_events
 from proxmox_swarm.providers.base import live_swarm, provider_run
 from proxmox_swarm.providers.nodes import node_data
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider

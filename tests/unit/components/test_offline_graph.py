@@ -7,7 +7,7 @@ import pulumi
 import pytest
 
 from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
-from proxmox_swarm.components.internal import offline
+from proxmox_swarm.components.nodes import offline
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.host import presence
 from proxmox_swarm.settings import load

@@ -12,8 +12,8 @@ from google.protobuf.json_format import MessageToDict
 
 from proxmox_swarm.components.features import glusterfs
 from proxmox_swarm.components.machines.proxmox import rebuild
-from proxmox_swarm.components.machines.proxmox.virtual_machine import MANUAL_OPTIONS
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.components.virtual_machine import MANUAL_OPTIONS
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from tests.unit.components.graph import PRIVATE, SECRET, Graph, bring_up, build, prod, rolling, run

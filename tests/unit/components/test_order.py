@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from proxmox_swarm.components import order
 from proxmox_swarm.components.machines.kinds import machine_for
+from proxmox_swarm.components.nodes import order
 from proxmox_swarm.settings import load, read_stack_file
 from proxmox_swarm.settings.model import Node
 

@@ -9,8 +9,8 @@ import pulumi
 import pytest
 from proxmoxer.core import ResourceException
 
-from proxmox_swarm.components import preflight
 from proxmox_swarm.components.machines.proxmox import host_checks, rebuild, stale_uploads
+from proxmox_swarm.components.planning import preflight
 from proxmox_swarm.lab.pve.faults import Fault
 from proxmox_swarm.lab.pve.hosts.reports import report
 from proxmox_swarm.proxmox import endpoint

@@ -12,7 +12,7 @@ import pulumi
 import pytest
 import yaml
 
-from proxmox_swarm.components.internal import ssh_keys
+from proxmox_swarm.components.planning import ssh_keys
 from proxmox_swarm.host import first_boot
 from proxmox_swarm.host.public_keys import KeyChange, fingerprint
 from proxmox_swarm.providers.nodes import node_keys

@@ -3,7 +3,7 @@
 import pytest
 
 from proxmox_swarm.common.effects import Impact
-from proxmox_swarm.components.internal.workloads.data_plan import DataPlan
+from proxmox_swarm.components.docker_stacks.data_plan import DataPlan
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes

@@ -6,7 +6,7 @@ import pulumi
 import pytest
 
 from proxmox_swarm.common import effects
-from proxmox_swarm.components.internal.workloads import volumes
+from proxmox_swarm.components.docker_stacks import volumes
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.node_view import Node

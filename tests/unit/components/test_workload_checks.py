@@ -6,9 +6,9 @@ from dataclasses import replace
 import pulumi
 import pytest
 
-from proxmox_swarm.components import preflight
-from proxmox_swarm.components.checks import workload_checks
-from proxmox_swarm.components.internal.workloads import planned
+from proxmox_swarm.components.docker_stacks import planned
+from proxmox_swarm.components.planning import preflight
+from proxmox_swarm.components.planning.checks import workload_checks
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.settings.run_options import RunOptions

@@ -184,7 +184,7 @@ def test_inputs_that_contain_encrypted_variables_are_secret(tmp_path: Path) -> N
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("pulumi.runtime.is_config_secret", lambda key: key == "swarm:stacks")
         patch.setattr(
-            "proxmox_swarm.components.internal.workloads.planned.encrypted_variables", lambda *_: {"shop": {"TOKEN"}}
+            "proxmox_swarm.components.docker_stacks.planned.encrypted_variables", lambda *_: {"shop": {"TOKEN"}}
         )
         inputs = graph_of(stacks={"shop": stack})["Service shop_web"].inputs
     assert next(iter(SECRET)) in inputs["env"]

@@ -14,7 +14,7 @@ from proxmoxer.backends.https import JsonSerializer
 from proxmoxer.core import ProxmoxResource
 
 from proxmox_swarm.common.finding import refusals_in
-from proxmox_swarm.components.internal.findings import enforce
+from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.machines.proxmox import preflight
 from proxmox_swarm.lab.pve.hosts.reports import report
 from proxmox_swarm.proxmox import rights

@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
-from proxmox_swarm.components.internal import refresh_verdict
+from proxmox_swarm.components.planning import refresh_verdict
 from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.runner import engine, machines
 from proxmox_swarm.runner.operations.up import up

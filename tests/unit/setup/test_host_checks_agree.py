@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from proxmox_swarm.common.finding import Finding, refusals_in
-from proxmox_swarm.components.checks import stages
+from proxmox_swarm.components.planning.checks import stages
 from proxmox_swarm.host import claim
 from proxmox_swarm.operations import doctor
 from proxmox_swarm.providers.nodes.host_claim import HostClaimProvider

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.common.errors import Unreachable
-from proxmox_swarm.components.internal import fact_labels
+from proxmox_swarm.components.planning import fact_labels
 from proxmox_swarm.host import label_facts
 from proxmox_swarm.providers.swarm.member import MemberProvider
 from proxmox_swarm.state import Kind

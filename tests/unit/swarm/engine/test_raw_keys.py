@@ -35,7 +35,7 @@ SPEC_BUILDERS = (
 )
 #: These modules write a request body or a part of one, and look nothing up.
 WRITERS = (
-    "components/internal/workloads/service_fields.py",
+    "components/docker_stacks/service_fields.py",
     "compose/project_folders.py",
     "swarm/cluster/bootstrap.py",
     "swarm/membership/join_request.py",

@@ -1,0 +1,1 @@
+"""What a run reads, checks and decides before it declares a resource, and the outputs that it leaves for the next run."""
