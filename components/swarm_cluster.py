@@ -83,9 +83,9 @@ class SwarmCluster(ClusterNodes):
         phases.remove_stale_uploads(facts)
         nodes = phases.plan_nodes(facts, stacks, examined)
 
-        super().__init__(name, settings, nodes, opts)  # declares the machines and nodes
+        super().__init__(name, facts.settings, nodes, opts)  # declares the machines and nodes
         workloads = Workloads(
-            settings,
+            facts.settings,
             self,
             facts.run.stacks,
             planned=stacks.planned,

@@ -61,7 +61,7 @@ class ClusterNodes(pulumi.ComponentResource):
         for platform in context.platforms.values():
             platform.finish()
         self._declare_after_all_nodes()
-        self.register_outputs({"clusterId": self.cluster.cluster_id, **written_by()})
+        self.register_outputs({"clusterId": self.cluster.cluster_id, **plan.records, **written_by()})
 
     def _create_nodes(self, machines: Mapping[str, Machine]) -> None:
         plan = self._plan

@@ -39,6 +39,8 @@ class NodePlan:
     folders: Mapping[str, list[str]] = field(default_factory=dict)
     #: The nodes whose loss of data the program has already reported and allowed.
     data_examined: Container[str] = ()
+    #: More outputs of the cluster's component, which the commands and later runs read from the state.
+    records: Mapping[str, Any] = field(default_factory=dict)
 
     #: The URL of the Proxmox VE API. Only VMs need this field and the following ones.
     endpoint: str = ""

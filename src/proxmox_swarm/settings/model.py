@@ -136,6 +136,8 @@ class Settings:
     stacks: Mapping[str, schema.Stack]
     #: The command line of each secret that comes from a command. In the Pulumi program, ``secrets`` has its output.
     secret_commands: Mapping[str, str] = field(default_factory=dict, kw_only=True)
+    #: The names of each Docker stack's ``env`` variables that the Pulumi program got as secrets.
+    secret_variables: Mapping[str, frozenset[str]] = field(default_factory=dict, kw_only=True)
 
     def with_variables(self, variables: Mapping[str, Mapping[str, str]]) -> Settings:
         """Return the settings with more values in the ``env`` of Docker stacks."""
