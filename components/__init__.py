@@ -3,6 +3,7 @@
 The modules in this folder are for users' programs. ``swarm_cluster`` has the main path and draws the resource tree.
 The subpackages are private:
 
+- ``arguments``: the conversion of typed arguments and their outputs
 - ``planning``: what a run reads, checks and decides before it declares a resource
 - ``nodes``: the resources of a node, and the order in which nodes change
 - ``machines``: VMs and existing hosts

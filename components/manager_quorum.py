@@ -39,7 +39,8 @@ NOT_OF_THE_ENGINE = NOT_ENGINE_SETTINGS
 class ManagerQuorum(MemberGroup):
     """The component that finds or initializes the swarm, and owns the memberships of the managers.
 
-    ``SwarmCluster`` creates this component and exposes it as ``quorum``.
+    ``SwarmCluster`` creates this component and exposes it as ``quorum``. Declare it with ``ManagerQuorumArgs``. Its
+    outputs are ``cluster_id``, ``node_names``, ``node_ids`` and ``addresses``.
 
     Args:
         name: The Pulumi name of the component.
@@ -77,7 +78,7 @@ class ManagerQuorum(MemberGroup):
                 node.name: at for node in settings.managers if (at := node.data_path_address(cluster.data_path))
             },
             join_timeout=settings.deadlines.join,
-            opts=pulumi.ResourceOptions(parent=self, depends_on=list(ready), protect=self._protect_swarm),
+            opts=pulumi.ResourceOptions(parent=self, depends_on=list(ready), protect=self._protect_swarm or None),
         )
         self.cluster_id = self.cluster.cluster_id
         self.autolock = Autolock(

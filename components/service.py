@@ -69,7 +69,7 @@ class Bind:
     """A bind mount of a file or directory on the node that runs the task."""
 
     #: The absolute path on the node. The path must exist, or the task fails to start.
-    source: str
+    source: Text
     #: Whether the path is mounted read-only.
     read_only: bool = False
 
@@ -195,7 +195,7 @@ class Service:
     accept: int | None = None
 
     #: The placement constraints, such as ``node.role==worker`` or ``node.labels.storage==ssd``. A node must match all.
-    constraints: Sequence[str] = ()
+    constraints: Sequence[Text] = ()
     #: The maximum number of this service's tasks on one node.
     max_replicas_per_node: int | None = None
     #: The resources that each task may use at most.
@@ -212,9 +212,9 @@ class Service:
     #: The containers' host name. Like ``env`` and mount sources, it may contain a template: ``{{.Node.Hostname}}``.
     hostname: Text | None = None
     #: The user that runs the command, as ``user`` or ``user:group``.
-    user: str | None = None
+    user: Text | None = None
     #: The working directory of the command.
-    working_dir: str | None = None
+    working_dir: Text | None = None
     #: Whether the containers' root file system is read-only.
     read_only: bool | None = None
     #: Whether to run an init process that forwards signals and reaps zombie processes.
@@ -246,6 +246,6 @@ class Service:
     restart_policy: RestartPolicy | None = None
 
     #: The labels of the service.
-    labels: Mapping[str, str] = field(default_factory=dict)
+    labels: Mapping[str, Text] = field(default_factory=dict)
     #: The labels of the service's containers.
-    container_labels: Mapping[str, str] = field(default_factory=dict)
+    container_labels: Mapping[str, Text] = field(default_factory=dict)

@@ -14,15 +14,18 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.components import login
+from proxmox_swarm.components.arguments import stack as arguments
+from proxmox_swarm.components.arguments.inputs import REFERENCE
+from proxmox_swarm.components.base import options
 from proxmox_swarm.components.docker_stacks import builds, own_stack, service_fields
-from proxmox_swarm.components.docker_stacks.contents import Value, make_configs, make_secrets
+from proxmox_swarm.components.docker_stacks.contents import PendingConfig, Value, make_configs, make_secrets
 from proxmox_swarm.components.docker_stacks.shared_objects import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
 from proxmox_swarm.components.swarm_ref import SwarmRef, VersionedObject
 from proxmox_swarm.compose import capacity
-from proxmox_swarm.compose.compose import BUILT_IN, StackSpec, read_stack
+from proxmox_swarm.compose.compose import BUILT_IN, StackSpec
 from proxmox_swarm.compose.project_files import Content
-from proxmox_swarm.providers.workarounds import failed_resource
+from proxmox_swarm.providers.workarounds import failed_resource, silent_exit
 from proxmox_swarm.providers.workloads import service as deployed
 from proxmox_swarm.providers.workloads.external import External
 from proxmox_swarm.providers.workloads.service_data import HOMES
@@ -30,13 +33,11 @@ from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.schema import ReadAs
 from proxmox_swarm.state import Kind
 from proxmox_swarm.state.version import written_by
-from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.objects.external_use import KINDS
 from proxmox_swarm.swarm.services import service_spec
 from proxmox_swarm.swarm.services.labels import ACCEPT, STACK
-from proxmox_swarm.toolchain import docker_cli
 
 #: The default for ``StackArgs.timeout``, in seconds.
 DEPLOY = 600
@@ -55,18 +56,18 @@ class StackArgs:
     """The arguments of :class:`Stack`: the target swarm, and the content of the Docker stack."""
 
     #: The swarm to deploy to, from ``SwarmRef.of`` or ``SwarmCluster.ref``.
-    swarm: SwarmRef
+    swarm: SwarmRef = field(metadata=REFERENCE)
     #: The path of the Compose file, or its parsed content. None if all services are declared in Python.
-    file: Path | StackSpec | None = None
-    #: The values of the variables in the Compose file.
-    env: Mapping[str, str] = field(default_factory=dict)
+    file: Path | str | StackSpec | None = None
+    #: The values of the variables in the Compose file. The constructor waits for those that are outputs.
+    env: Mapping[str, pulumi.Input[str]] = field(default_factory=dict)
     #: The services that are declared in Python, by name.
     services: Mapping[str, Service] = field(default_factory=dict)
     #: Networks in addition to those of the Compose file, by name, such as ``{"back": {"encrypted": True}}``. The valid
     #: options are ``proxmox_swarm.swarm.objects.network_spec.FIELDS``.
     networks: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     #: The content of configs in addition to those of the Compose file, by name.
-    configs: Mapping[str, str] = field(default_factory=dict)
+    configs: Mapping[str, pulumi.Input[str]] = field(default_factory=dict)
     #: The values of secrets, by name. They supply the Compose file's external secrets and the secrets of Python services.
     #: A secret that is neither here nor in ``swarm.secrets`` must already exist in the swarm.
     secrets: Mapping[str, pulumi.Input[str]] = field(default_factory=dict)
@@ -76,8 +77,8 @@ class StackArgs:
     timeout: int = DEPLOY
     #: Whether to delete the Docker stack's named volumes, with their data, when the stack is removed.
     remove_volumes: bool = False
-    #: The stacks or other resources that the services wait for. ``depends_on`` of a component does not reach its children.
-    after: Sequence[pulumi.Resource] = ()
+    #: The stacks or other resources that the services wait for, like those in the option ``depends_on``.
+    after: Sequence[pulumi.Resource] = field(default=(), metadata=REFERENCE)
     #: "compose" or "stack": whose rules apply where Docker's two tools differ. None is "stack" with warnings.
     read_as: ReadAs | None = None
     #: The mounted relative folders that are stored on a node, even if the project has files in them.
@@ -120,15 +121,22 @@ class Stack(pulumi.ComponentResource):
         shared: Shared | None = None,
         volumes: Volumes | None = None,
     ) -> None:
+        silent_exit.stop_program_on_interrupt()
+        given = arguments.read(name, args)
+        opts = options.prepare(f"Stack {name}", opts, given.sources).merge(given.placeholders.options())
         super().__init__(Kind.STACK, name, None, opts)
         self._args = args
         self._shared = shared or Shared()
-        spec = _read(name, args)
+        spec = given.spec
         for warning in spec.warnings:
             pulumi.log.warn(f"stack {name}: {warning}", self)
         networks = _networks(name, args) | spec.network_fields
         stack_label = {STACK: name}
-        contents = {f"{name}_{config}": Content(text.encode(), stack_label) for config, text in args.configs.items()}
+        texts = {f"{name}_{config}": text for config, text in given.configs.items()}
+        pending = {config: text for config, text in texts.items() if isinstance(text, PendingConfig)}
+        contents = {
+            c: Content(text.encode() if isinstance(text, str) else b"", stack_label) for c, text in texts.items()
+        }
         contents |= spec.configs
         services = {service: service_spec.fields_of(body) for service, body in spec.services.items()}
         own = {"networks": networks, "secrets": spec.secrets, "configs": contents}
@@ -145,8 +153,8 @@ class Stack(pulumi.ComponentResource):
         if args.swarm.declared and (objections := capacity.objections(self._placement, args.swarm.declared)):
             raise pulumi.RunError("\n".join(map(str, objections)))
 
-        declared = replace(spec, name=name, configs=contents)
-        self._homes = None if shared else own_stack.plan(declared, services, args.swarm, args.secrets)
+        declared = replace(spec, name=name, configs={c: data for c, data in contents.items() if c not in pending})
+        self._homes = None if shared else own_stack.plan(declared, services, args.swarm, {*args.secrets, *pending})
         self._volumes = volumes or self._own_volumes()
         self._swarm = self._with_external({**own, "secrets": {*spec.secrets, *args.secrets}})
         self._networks = {network: self._network(network, body) for network, body in networks.items()}
@@ -156,7 +164,7 @@ class Stack(pulumi.ComponentResource):
         shared_contents = self._shared.contents
         self._contents = {
             "secrets": make_secrets(values, self._swarm, self, shared_contents["secrets"].keys()),
-            "configs": make_configs(contents, self._swarm, self, shared_contents["configs"].keys()),
+            "configs": make_configs(contents, self._swarm, self, shared_contents["configs"].keys(), pending),
         }
         for kind, objects in self._contents.items():
             shared_contents[kind].update(
@@ -311,19 +319,6 @@ def _name_once_deployed(name: str, service: deployed.Service) -> pulumi.Output[s
         raise error
 
     return service.id.recover(name_if_failed)
-
-
-def _read(name: str, args: StackArgs) -> StackSpec:
-    if isinstance(args.file, StackSpec):
-        return args.file
-    if args.file is None:
-        return StackSpec(name)
-    try:
-        return read_stack(
-            name, args.file, args.env, docker_cli.program(), read_as=args.read_as, data_folders=args.data_folders
-        )
-    except StackUnreadable as error:
-        raise pulumi.RunError(str(error)) from None
 
 
 def _networks(name: str, args: StackArgs) -> dict[str, dict[str, Any]]:

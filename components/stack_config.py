@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -11,8 +10,7 @@ import pulumi
 from proxmox_swarm.components.docker_stacks import command_secrets
 from proxmox_swarm.components.docker_stacks.planned import encrypted_env as encrypted_env
 from proxmox_swarm.providers.workarounds import all_config
-from proxmox_swarm.settings import Settings, SettingsError, from_pulumi_config, includes, reader
-from proxmox_swarm.settings.secret_commands import commands_of
+from proxmox_swarm.settings import Settings, SettingsError, from_pulumi_config, reader
 
 
 def read_settings() -> Settings:
@@ -25,13 +23,7 @@ def read_settings() -> Settings:
     raw = from_pulumi_config(all_config.values(), project)
     read = partial(reader.read_settings, base / f"Pulumi.{stack}.yaml", project=project, stack=stack, base=base)
     try:
-        settings = read(from_pulumi=raw)
-        if not (commands := commands_of(settings.secrets)):
-            return settings
-        # Read the settings again with the values in place of the commands, so that the values are validated too.
-        values = {"secrets": command_secrets.values(commands, settings)}
-        settings = read(from_pulumi=includes.merge(raw, values))
-        return replace(settings, secret_commands={name: str(command) for name, command in commands.items()})
+        return command_secrets.read_with_values(lambda config: read(from_pulumi=config), raw)
     except SettingsError as error:
         raise pulumi.RunError(str(error)) from None
 

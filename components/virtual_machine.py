@@ -9,6 +9,7 @@ from typing import Any
 import pulumi
 import pulumi_proxmoxve as pve
 
+from proxmox_swarm.components.base.attributes import VmOutputs
 from proxmox_swarm.components.base.former_names import former_field
 from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
 from proxmox_swarm.components.machines.proxmox.imported_vm import import_vm
@@ -18,6 +19,7 @@ from proxmox_swarm.proxmox.drives import BOOT_DISK, DATA_DISK
 from proxmox_swarm.settings.derive import keys_file_name
 from proxmox_swarm.settings.model import DataDisk, Node, Settings
 from proxmox_swarm.state import Kind, protection
+from proxmox_swarm.state.rebuilds import ENDING
 
 #: The options that users set in Proxmox VE, as pulumi-proxmoxve names them. Changes to them are ignored: the API token
 #: is not allowed to remove some of them, so every run would fail.
@@ -76,7 +78,7 @@ class VirtualMachineArgs:
     #: Whether the SSH keys have changed since the first-boot file was rendered.
     rekeyed: bool = False
     #: The suffix of the first-boot file's name.
-    file_ending: str = rebuild.ENDING
+    file_ending: str = ENDING
     #: The node name in the first-boot file's name. The default is the node's current name.
     file_stem: str | None = None
     #: The kinds of devices that the last ``up`` declared. They are detached when the settings no longer have them.
@@ -85,11 +87,12 @@ class VirtualMachineArgs:
     protection: Mapping[str, bool | None] = field(default_factory=dict)
 
 
-class VirtualMachine(pulumi.ComponentResource):
+class VirtualMachine(pulumi.ComponentResource, VmOutputs):
     """A node's VM, with its ``Claim``, its first-boot file, and a data disk that survives rebuilds.
 
     A new image, VM ID, address, host, datastore or ``generation`` replaces the VM, and so does the removal of its data
-    disk. Only a higher ``generation`` replaces an imported VM. ``SwarmCluster`` creates this component for each VM.
+    disk. Only a higher ``generation`` replaces an imported VM. ``SwarmCluster`` creates this component for each VM, and
+    exposes them as ``virtual_machines``. Its outputs are ``vm_id``, ``host``, ``address``, ``addresses`` and ``host_key``.
 
     Args:
         name: The Pulumi name of the component.
@@ -118,6 +121,7 @@ class VirtualMachine(pulumi.ComponentResource):
             machines = {name: self.vm, **self._holders}
             self.ha = high_availability.register(args.settings, node, node.ha, machines, args.provider, self)
         self.machine = self.vm.id
+        self.set_outputs(node, args.first_boot.host_public_key if args.first_boot else node.host_key or "", [self.vm])
         protected = args.protection.get(node.name, args.settings.proxmox.protect)
         self.register_outputs({"machine": self.machine, protection.OUTPUT: protected})
 
@@ -139,7 +143,7 @@ class VirtualMachine(pulumi.ComponentResource):
             devices=[f"{kind}/{name}" for kind, names in node.devices.items() for name in names] or None,
             # The claim is never replaced, so protecting it blocks destroy and removal, and still allows a rebuild.
             opts=pulumi.ResourceOptions(
-                parent=self, depends_on=list(args.prerequisites), protect=settings.proxmox.protect
+                parent=self, depends_on=list(args.prerequisites), protect=settings.proxmox.protect or None
             ),
         )
 
@@ -307,7 +311,7 @@ class VirtualMachine(pulumi.ComponentResource):
                 parent=self,
                 provider=args.provider,
                 depends_on=list(before),
-                protect=settings.proxmox.protect,
+                protect=settings.proxmox.protect or None,
                 delete_before_replace=True,
                 # The provider sees a stopped VM, so it would move the disk while the node writes to it. As a replacement,
                 # the change is refused instead: see `VirtualMachine.data_disk`.

@@ -18,7 +18,8 @@ POOL_TYPE = Kind.WORKER_POOL.value
 class WorkerPool(MemberGroup):
     """The component that owns the memberships of one pool's workers.
 
-    ``SwarmCluster`` creates one for each pool and exposes them as ``pools``.
+    ``SwarmCluster`` creates one for each pool and exposes them as ``pools``. Declare one with ``WorkerPoolArgs``.
+    Its outputs are ``node_names``, ``node_ids`` and ``addresses``.
 
     Args:
         name: The name of the pool, and the Pulumi name of the component.

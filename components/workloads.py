@@ -7,7 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 import pulumi
+import pulumi.runtime
 
+from proxmox_swarm.components.arguments.placeholders import unknown
 from proxmox_swarm.components.docker_stacks import command_secrets
 from proxmox_swarm.components.docker_stacks.contents import Value, make_secrets
 from proxmox_swarm.components.docker_stacks.data_plan import Proposals
@@ -22,7 +24,9 @@ from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose import capacity
 from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.providers.workloads.generated import Generated
+from proxmox_swarm.providers.workloads.network import Network
 from proxmox_swarm.providers.workloads.volumes import Volumes
+from proxmox_swarm.settings.errors import ENCRYPTED
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.schema import Generate
 from proxmox_swarm.state import Kind, State
@@ -50,6 +54,7 @@ class Workloads(pulumi.ComponentResource):
 
     Attributes:
         stacks: The deployed Docker stacks, by name.
+        overlays: The shared overlay networks, by name.
     """
 
     def __init__(
@@ -70,6 +75,7 @@ class Workloads(pulumi.ComponentResource):
         self.resources: pulumi.Input[dict[str, Any]] = _resources(planned, cluster)
         swarm = cluster.ref(planned.nodes)
         selected = (spec for name, spec in planned.specs.items() if only is None or name in only)
+        self.overlays: dict[str, Network] = {}
         self.stacks = declare_stacks(
             self,
             settings,
@@ -79,6 +85,7 @@ class Workloads(pulumi.ComponentResource):
             volumes=(change or StackChange.of(settings, planned, State(), only)).register(swarm, self),
             unlocked=[cluster.autolock],
             only=only,
+            overlays=self.overlays,
         )
         cluster.run_after_up([service for stack in self.stacks.values() for service in stack.deployed.values()])
         # `proxmox-swarm up` reads these to remove undeclared services even after a failure, unless a successor failed.
@@ -98,8 +105,12 @@ def declare_stacks(
     volumes: Mapping[str, Volumes],
     unlocked: Sequence[pulumi.Resource],
     only: Collection[str] | None = None,
+    overlays: dict[str, Network] | None = None,
 ) -> dict[str, Stack]:
-    """Declare the settings' overlays, secrets and Docker stacks. The overlays wait for ``unlocked``."""
+    """Declare the settings' overlays, secrets and Docker stacks. The overlays wait for ``unlocked``.
+
+    The overlays' resources are added to ``overlays``.
+    """
     for warning in planned.warnings:
         pulumi.log.warn(warning, parent)
     ready = base.child_options(parent, *unlocked)
@@ -107,6 +118,8 @@ def declare_stacks(
         name: shared.handover.network(name, {**overlay.plain(), "ingress": name == "ingress"}, base, ready)
         for name, overlay in settings.overlays.items()
     }
+    if overlays is not None:
+        overlays |= networks
     values = _values(settings, parent)
     used = {name for spec in planned.specs.values() for name in spec.external_secrets if name in values}
     secrets = make_secrets({name: Value(values[name]) for name in sorted(used)}, base, parent)
@@ -133,9 +146,13 @@ def _values(settings: Settings, parent: pulumi.Resource) -> dict[str, pulumi.Inp
     return {
         name: Generated(name, length=PASSWORD, number=secret.generate, opts=pulumi.ResourceOptions(parent=parent)).value
         if isinstance(secret, Generate)
-        else pulumi.Output.secret(settings.typed_secret(name) or "")
+        else _secret(settings.typed_secret(name) or "")
         for name, secret in settings.secrets.items()
     }
+
+
+def _secret(text: str) -> pulumi.Output[str]:
+    return pulumi.Output.secret(unknown() if text == ENCRYPTED and pulumi.runtime.is_dry_run() else text)
 
 
 def _resources(planned: Planned, cluster: ClusterNodes) -> pulumi.Input[dict[str, Any]]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,8 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.components.base import recorded
 from proxmox_swarm.components.machines.kinds import has_credentials
-from proxmox_swarm.settings import secret_commands
+from proxmox_swarm.providers.workarounds import current_run
+from proxmox_swarm.settings import includes, secret_commands
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.secret_commands import FromCommand
@@ -26,11 +28,23 @@ from proxmox_swarm.swarm.objects import secret_text
 OUTPUT = "secretCommands"
 
 
+def read_with_values(read: Callable[[Mapping[str, object]], Settings], config: Mapping[str, object]) -> Settings:
+    """Return the settings that ``read`` makes of ``config``, with the values of the secrets that come from commands."""
+    settings = read(config)
+    if not (commands := secret_commands.commands_of(settings.secrets)):
+        return settings
+    # Read the settings again with the values in place of the commands, so that the values are validated too.
+    settings = read(includes.merge(config, {"secrets": values(commands, settings)}))
+    return replace(settings, secret_commands={name: str(command) for name, command in commands.items()})
+
+
 def values(commands: Mapping[str, FromCommand], settings: Settings) -> dict[str, str]:
     """Return the value of each secret. A preview gets a placeholder for an unknown value. Raises pulumi.RunError.
 
     A preview runs only commands that an ``up`` has run before, so that a pull request cannot run its own command.
     """
+    if current_run.is_unit_test():
+        return dict.fromkeys(commands, ENCRYPTED)
     printed = secret_commands.decode_values(os.environ)
     preview = pulumi.runtime.is_dry_run()
     run = RunOptions.of(os.environ)

@@ -33,6 +33,14 @@ class Value:
         return Value(secret_text.of_bytes(content.data), content.labels, content.templating)
 
 
+@dataclass(frozen=True)
+class PendingConfig:
+    """The text of a config that is a secret, or that a preview does not know."""
+
+    text: pulumi.Output[str]
+    secret: bool
+
+
 def make_secrets(
     values: Mapping[str, Value], swarm: SwarmRef, parent: pulumi.Resource, taken: Collection[str] = ()
 ) -> dict[str, VersionedObject]:
@@ -46,11 +54,7 @@ def make_secrets(
     key = Generated(f"{parent.pulumi_resource_name}-versions", length=VERSION_KEY_LENGTH, number=1, opts=opts).value
     objects = {}
     for name, value in values.items():
-        version = pulumi.Output.unsecret(
-            pulumi.Output.all(key, value.text, value.templating or "").apply(
-                lambda all: versioned_names.secret_version(*all)
-            )
-        )
+        version = _keyed_version(key, value.text, value.templating or "")
         resource = Secret(
             _resource_name(name, parent, taken),
             managers=swarm.managers,
@@ -68,26 +72,53 @@ def make_secrets(
 
 
 def make_configs(
-    contents: Mapping[str, Content], swarm: SwarmRef, parent: pulumi.Resource, taken: Collection[str] = ()
+    contents: Mapping[str, Content],
+    swarm: SwarmRef,
+    parent: pulumi.Resource,
+    taken: Collection[str] = (),
+    pending: Mapping[str, PendingConfig] | None = None,
 ) -> dict[str, VersionedObject]:
-    """Declare a config for each content. ``taken`` contains the resource names that another Docker stack already uses."""
-    objects = {}
+    """Declare a config for each content, whose data ``pending`` may replace.
+
+    ``taken`` contains the resource names that another Docker stack already uses.
+    """
+    objects, opts = {}, swarm.child_options(parent)
     for name, content in contents.items():
-        version = versioned_names.config_version(content.data, content.templating or "")
+        version: pulumi.Input[str] = versioned_names.config_version(content.data, content.templating or "")
+        data: pulumi.Input[str] = base64.b64encode(content.data).decode()
+        engine_name: pulumi.Input[str] = versioned_names.engine_name(name, str(version))
+        if given := (pending or {}).get(name):
+            data, version = _data_and_version(name, given, opts)
+            engine_name = version.apply(partial(versioned_names.engine_name, name))
         resource = Config(
             _resource_name(name, parent, taken),
             managers=swarm.managers,
             cluster_id=swarm.cluster_id,
             config_name=name,
             version=version,
-            data=base64.b64encode(content.data).decode(),
+            data=data,
             templating=content.templating,
             labels=dict(content.labels),
             keep=swarm.keep_old_versions,
-            opts=swarm.child_options(parent),
+            opts=opts,
         )
-        objects[name] = VersionedObject(versioned_names.engine_name(name, version), resource)
+        objects[name] = VersionedObject(engine_name, resource)
     return objects
+
+
+def _data_and_version(
+    name: str, config: PendingConfig, opts: pulumi.ResourceOptions
+) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
+    data = config.text.apply(lambda text: base64.b64encode(text.encode()).decode())
+    if not config.secret:
+        return data, config.text.apply(lambda text: versioned_names.config_version(text.encode(), ""))
+    key = Generated(f"{name}-config-versions", length=VERSION_KEY_LENGTH, number=1, opts=opts).value
+    return pulumi.Output.secret(data), _keyed_version(key, config.text, "")
+
+
+def _keyed_version(key: pulumi.Input[str], text: pulumi.Input[str], templating: str) -> pulumi.Output[str]:
+    parts = pulumi.Output.all(key, text, templating)
+    return pulumi.Output.unsecret(parts.apply(lambda found: versioned_names.secret_version(*found)))
 
 
 def _resource_name(name: str, parent: pulumi.Resource, taken: Collection[str]) -> str:

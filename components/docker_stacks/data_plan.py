@@ -41,7 +41,7 @@ class DataPlan:
     before: Declaration
     after: Declaration
     recorded: Mapping[str, RecordedService]
-    #: The stacks that declare secrets and configs, and the names of the other managed secrets.
+    #: The stacks that declare secrets and configs, and the names of the other managed secrets and secret configs.
     stacks: Collection[StackSpec] = ()
     secrets: Collection[str] = ()
 
@@ -143,18 +143,16 @@ class DataPlan:
         """
         configs = {name: content for stack in self.stacks for name, content in stack.configs.items()}
         secrets = {*self.secrets, *(name for stack in self.stacks for name in stack.secrets)}
-        mounted = {
-            one.name.rpartition("-")[0] + "-": one.name for one in live.template.references if one.kind == "secret"
-        }
+        mounted = {(one.kind, one.name.rpartition("-")[0] + "-"): one.name for one in live.template.references}
         names: dict[tuple[str, str], str] = {}
         for kind, name, *_ in spec.template.references:
             if kind == "config" and (content := configs.get(name)):
                 version = versioned_names.config_version(content.data, content.templating or "")
                 names[kind, name] = versioned_names.engine_name(name, version)
-            elif kind == "secret" and name in secrets:
+            elif name in (secrets if kind == "secret" else self.secrets):
                 prefix = versioned_names.engine_name(name, "")
-                names[kind, name] = mounted.get(prefix, prefix)
-        return rename_references(spec, names), any(kind == "secret" for kind, _ in names)
+                names[kind, name] = mounted.get((kind, prefix), prefix)
+        return rename_references(spec, names), any(kind == "secret" or name not in configs for kind, name in names)
 
     def _from_state(self) -> Survey:
         """Return the homes and the services that they hold, as the state has them."""

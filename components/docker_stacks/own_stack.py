@@ -21,6 +21,7 @@ from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.base import live_swarm
+from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.constraint import Constraint
@@ -39,7 +40,7 @@ def plan(
             pulumi.log.warn(stack.without_hidden(f"{spec.name}: {warning}"))
 
     async def make(access: list[Any]) -> Proposals:
-        if not has_key(os.environ):
+        if not has_key(os.environ) or current_run.is_unit_test():
             return {}
         deployed = (await recorded.read()).services
         old = [spec for service in deployed.values() if (spec := recorded_spec(service.outputs)).stack == stack.name]

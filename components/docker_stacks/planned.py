@@ -103,8 +103,9 @@ def _read(settings: Settings, nodes: Sequence[capacity.DeclaredNode]) -> dict[st
     """Return the parsed Compose files, by stack name."""
     if not settings.stacks:
         return {}
+    encrypted = {**encrypted_env(settings.stacks), **settings.secret_variables}
     try:
-        return read_declared(settings.stacks, Path.cwd(), docker_cli.program(), encrypted_env(settings.stacks))
+        return read_declared(settings.stacks, Path.cwd(), docker_cli.program(), encrypted)
     except Faults as error:
         # Report the problems of the readable stacks too, so that the user needs no second run to find them.
         specs = error.readable.values()

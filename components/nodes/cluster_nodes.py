@@ -52,6 +52,12 @@ class ClusterNodes(pulumi.ComponentResource):
             machine.check()
         super().__init__(Kind.SWARM_CLUSTER, name, None, opts)
         self.settings, self._plan = settings, plan
+        if opts is not None and opts.protect is False and any(machine.protected for machine in machines.values()):
+            pulumi.log.warn(
+                "`protect=False` leaves the VMs, the data disks and the swarm protected. To allow their deletion, set "
+                "`proxmox.protect` to false",
+                self,
+            )
 
         context = plan.for_machines(self)
         for machine in machines.values():
@@ -102,6 +108,8 @@ class ClusterNodes(pulumi.ComponentResource):
         for node in self._offline.values():
             sequence.keep(node)
         self.quorum, self.pools, self.members = sequence.quorum, sequence.pools, sequence.members
+        for group in (self.quorum, *self.pools.values()):
+            group.set_outputs(settings.nodes.values(), group.members)
         self.cluster, self.autolock = self.quorum.cluster, self.quorum.autolock
 
     def _declare_after_all_nodes(self) -> None:
@@ -128,8 +136,10 @@ class ClusterNodes(pulumi.ComponentResource):
         """Return a reference to this swarm, for ``StackArgs.swarm``.
 
         Args:
-            declared: The nodes that services are checked against and wait for. By default, placement is not checked.
+            declared: The nodes that services are checked against and wait for. By default, placement is not checked, and
+                services wait for all nodes.
         """
+        included = [member for name, member in self.members.items() if name not in self._plan.excluded_nodes]
         return SwarmRef(
             managers=self._managers,
             cluster_id=self.cluster.cluster_id,
@@ -138,7 +148,7 @@ class ClusterNodes(pulumi.ComponentResource):
             members=self.members,
             keep_old_versions=self.settings.cluster.keep_old_versions,
             deleted_with=self.cluster,
-            ready=self._volumes,
+            ready=self._volumes if declared else [*self._volumes, *included],
             find_node=self.node,
         )
 

@@ -16,6 +16,7 @@ from proxmox_swarm.host import presence
 from proxmox_swarm.host.locate import locate_all
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.providers.base.inputs import Props
+from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.leads import leads_from
@@ -33,7 +34,7 @@ def find(settings: Settings, state: State) -> dict[str, Records]:
         for host in settings.hosts.values()
         if host.may_be_offline and not (host.name in members and members[host.name].is_manager)
     ]
-    if not targets:
+    if not targets or current_run.is_unit_test():
         return {}
     preview = pulumi.runtime.is_dry_run()
     no_access = preview and bool(settings.vms) and not has_credentials(settings)

@@ -8,11 +8,14 @@ response without that key raises ``pulumi.RunError``. Reading it as an empty sta
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
-from typing import Any
+from typing import Any, TypeVar
 
 import pulumi
 import pulumi.runtime
 
+from proxmox_swarm.providers.workarounds import current_run
+
+T = TypeVar("T")
 _RESOURCES = "pulumi:pulumi:readStackResourceOutputs"
 _OUTPUTS = "pulumi:pulumi:readStackOutputs"
 
@@ -41,12 +44,33 @@ def outputs_sync() -> Mapping[str, Any]:
     return _result(pulumi.runtime.invoke(_OUTPUTS, {"name": _stack_name()}).value)
 
 
+def wait_for(awaitable: Awaitable[T]) -> T:
+    """Return the result of an awaitable, for code that cannot await. The SDK offers that only for a call's arguments."""
+    results: list[T] = []
+    errors: list[Exception] = []
+
+    async def name() -> str:
+        try:
+            results.append(await awaitable)
+        except Exception as error:  # noqa: BLE001 - raised below; the SDK would take it for the failure of the call
+            errors.append(error)
+        return _stack_name()
+
+    pulumi.runtime.invoke(_OUTPUTS, {"name": name()})
+    if errors:
+        raise errors[0]
+    return results[0]
+
+
 def _stack_name() -> str:
     return f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
 
 
 def _result(response: Mapping[str, Any] | None) -> Mapping[str, Any]:
     found = (response or {}).get("outputs")
+    if found is None and current_run.is_unit_test():  # A user's mocks do not know these functions.
+        pulumi.log.warn("the components need outputs from their mocks: derive yours from proxmox_swarm.testing.Mocks")
+        return {}
     if not isinstance(found, Mapping):
         raise pulumi.RunError(
             f"reading the state of stack {pulumi.get_stack()}: Pulumi's response has no outputs. "

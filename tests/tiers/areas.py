@@ -55,6 +55,7 @@ VMS = [
 ]
 RUNS = ["lab/up/*", "lab/nodes/test_proxmox_host_offline"]
 RUNNER = [*RUNS, "contract/test_shared_state", "contract/test_inline_refresh", UPGRADE]
+PYTHON_CLUSTER = "lab/up/test_python_cluster"
 SINGLE_MANAGER = "lab/nodes/test_single_manager"
 HOST_STATE = ["lab/up/test_first_up", "lab/nodes/test_*disk*", "lab/recovery/test_deleted_machine"]
 PACKAGES = ["lab/lab/test_*_packages", "lab/nodes/test_engine_upgrade", "lab/nodes/test_system_update"]
@@ -147,6 +148,9 @@ AREAS = {
         f"components/{folder}/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE]
         for folder in ("base", "nodes", "planning")
     },
+    "components/arguments/": [PYTHON_CLUSTER, "contract/test_library", "lab/stacks/test_example_app"],
+    **{path: [PYTHON_CLUSTER, "contract/test_library"] for path in ("components/cluster_args", "examples/cluster/")},
+    "testing.py": [],
     "components/virtual_machine": [*RUNS, *VMS, UPGRADE],
     "components/machines/": [*RUNS, *VMS, "lab/up/test_preview_equals_up", UPGRADE],
     "components/machines/proxmox/imported_vm": ["lab/nodes/test_import_running_swarm"],

@@ -16,7 +16,8 @@ WORDS = re.compile(r"(?<![\w./=-])[A-Za-z][a-z']*(?:,? [A-Za-z][a-z']*)+(?![\w/=
 
 
 def phrases(text: str) -> set[str]:
-    """Every run of four words, outside of `commands`."""
+    """Every run of four words, outside of `commands` and import statements."""
+    text = re.sub(r"(?m)^from \w+ import \w+$", "", text)
     runs = [run.replace(",", "").split() for run in WORDS.findall(re.sub(r"`[^`]*`?", "`", text))]
     return {" ".join(run[n : n + 4]) for run in runs for n in range(len(run) - 3)}
 

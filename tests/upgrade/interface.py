@@ -13,7 +13,7 @@ PACKAGE = "proxmox_swarm"
 #: The modules of ``components`` whose new names are public. Any other module keeps only the names already recorded.
 COMPONENTS = (
     *("login", "manager_quorum", "node_command", "node_ref", "program", "service", "stack", "stack_config"),
-    *("swarm_cluster", "swarm_ref", "virtual_machine", "worker_pool", "workloads"),
+    *("swarm_cluster", "swarm_ref", "virtual_machine", "worker_pool", "workloads", "cluster_args"),
 )
 
 
@@ -44,7 +44,8 @@ def outputs():
 
 
 def python_names():
-    for path in ("settings", "lab", *(f"components.{name}" for name in COMPONENTS)):
+    yield from (f"python :{name}" for name in dir(_module("")) if name[0].isupper() or name == "read_settings")
+    for path in ("settings", "lab", "testing", *(f"components.{name}" for name in COMPONENTS)):
         module = _module(path)
         for name in _public(getattr(module, "__all__", None) or _defined_in(module)):
             value = getattr(module, name)
@@ -55,7 +56,7 @@ def python_names():
 
 def resolves(line):
     """Return whether a line's Python name works, which it also does as an alias or through inheritance."""
-    found = re.fullmatch(r"python (.+):(\w+)(?:\.(\w+)|\((\w+)\))?", line)
+    found = re.fullmatch(r"python (.*):(\w+)(?:\.(\w+)|\((\w+)\))?", line)
     try:
         value = getattr(_module(found[1]), found[2])
     except (ImportError, AttributeError):
@@ -81,7 +82,7 @@ def names(root):
 
 
 def _module(path):
-    return importlib.import_module(f"{PACKAGE}.{path}")
+    return importlib.import_module(f"{PACKAGE}.{path}".rstrip("."))
 
 
 def _public(names):

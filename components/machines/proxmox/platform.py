@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Any
+import os
+from typing import Any, cast
 
 import pulumi
+import pulumi.runtime
 import pulumi_proxmoxve as pve
 
 from proxmox_swarm.components.machines.proxmox import high_availability
 from proxmox_swarm.components.machines.proxmox.images import HostImages
+from proxmox_swarm.providers.workarounds import current_run
+from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.state import Kind
+
+#: The provider refuses to start without one of these, even for a preview in which it sends no request.
+_LOGIN_VARIABLES = ("PROXMOX_VE_API_TOKEN", "PROXMOX_VE_USERNAME", "PROXMOX_VE_AUTH_TICKET")
 
 
 class ProxmoxPlatform:
@@ -17,15 +25,8 @@ class ProxmoxPlatform:
 
     def __init__(self, settings: Settings, endpoint: str, parent: pulumi.Resource) -> None:
         self._settings, self._parent = settings, parent
-        hosts = settings.proxmox.hosts.items()
-        addressed = [{"name": name, "address": host.ssh[0], "port": host.ssh[1]} for name, host in hosts if host.ssh]
-        self.provider = pve.Provider(
-            "proxmox",
-            endpoint=endpoint,
-            insecure=settings.proxmox.insecure,
-            ssh={"nodes": addressed} if addressed else None,
-            opts=pulumi.ResourceOptions(parent=parent),
-        )
+        given = parent.get_provider(Kind.VM)
+        self.provider = cast(pve.Provider, given) if given is not None else _provider(settings, endpoint, parent)
         self.images = HostImages(settings, self.provider, parent)
         #: The HA resource of each declared VM, by node.
         self.ha: dict[str, pve.Haresource | None] = {}
@@ -34,6 +35,26 @@ class ProxmoxPlatform:
         """Declare the HA rule that keeps managers on different hosts."""
         managers = [self.ha.get(node.name) for node in self._settings.managers]
         high_availability.keep_apart(self._settings, managers, self.provider, self._parent)
+
+
+def _provider(settings: Settings, url: str, parent: pulumi.Resource) -> pve.Provider:
+    hosts = settings.proxmox.hosts.items()
+    addressed = [{"name": name, "address": host.ssh[0], "port": host.ssh[1]} for name, host in hosts if host.ssh]
+    without_login = pulumi.runtime.is_dry_run() and not any(map(os.environ.get, _LOGIN_VARIABLES))
+    if without_login and not current_run.is_mocked():
+        pulumi.log.warn(
+            "PROXMOX_VE_API_TOKEN is not set, so this preview skips the checks that ask Proxmox VE, and shows a "
+            "placeholder as the provider's `apiToken`. `up` needs the variable, and stores no token",
+            parent,
+        )
+    return pve.Provider(
+        "proxmox",
+        endpoint=url,
+        api_token=PLACEHOLDER_TOKEN if without_login else None,
+        insecure=settings.proxmox.insecure,
+        ssh={"nodes": addressed} if addressed else None,
+        opts=pulumi.ResourceOptions(parent=parent),
+    )
 
 
 def vm_address(settings: Settings, node: Node) -> dict[str, Any]:

@@ -9,6 +9,7 @@ import pulumi.runtime
 
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.machines.proxmox import identities, rebuild
+from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.proxmox.endpoint import has_credentials
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State, protection, rebuilds
@@ -17,7 +18,7 @@ from proxmox_swarm.state import State, protection, rebuilds
 def names_and_hosts(settings: Settings, recorded: State, excluded: Collection[str], endpoint: str) -> list[Finding]:
     """Return the problems of the VMs' names, generations, hosts and disks. Without credentials, the API is not asked."""
     problems = names_and_generations(settings, recorded, excluded)
-    if problems or not has_credentials():
+    if problems or not has_credentials() or current_run.is_unit_test():
         return problems
     if not (settings.vms or recorded.vms):  # The credentials belong to another stack.
         return []

@@ -141,17 +141,23 @@ def read_stack(
     profiles: Collection[str] = (),
     read_as: schema.ReadAs | None = None,
     data_folders: Collection[str] = (),
+    encrypted: Collection[str] = (),
 ) -> StackSpec:
     """Return the specs that ``docker stack deploy`` creates from a Compose file.
 
     ``docker`` is the path of a Docker CLI, version 26.1 or newer. Variables come from ``env`` only, not from the environment
     of this process. Files and folders that are mounted by a relative path become configs; see :mod:`project_files`. The
-    files in ``over`` are merged on top. For the other arguments, see :class:`Sources`.
-    Raises StackUnreadable with all errors.
+    files in ``over`` are merged on top. ``encrypted`` names the secret variables. For the other arguments, see
+    :class:`Sources`. Raises StackUnreadable with all errors.
     """
-    return _read_or_raise(
-        Report(name), Sources([file, *over], env, profiles, read_as, data_folders), docker, Path.cwd()
-    )
+    hidden = _hidden(env, encrypted)
+    sources = Sources([file, *over], env, profiles, read_as, data_folders)
+    return replace(_read_or_raise(Report(name, hidden), sources, docker, Path.cwd()), hidden=hidden)
+
+
+def _hidden(env: Mapping[str, str], encrypted: Collection[str]) -> frozenset[str]:
+    values = [env[variable] for variable in encrypted]
+    return frozenset([*values, *map(dialect.as_literal, values)])
 
 
 def _read_or_raise(
@@ -237,8 +243,7 @@ def read_declared(
     """
 
     def hidden_in(name: str) -> frozenset[str]:
-        values = [stacks[name].env[variable] for variable in encrypted.get(name, ())]
-        return frozenset([*values, *map(dialect.as_literal, values)])
+        return _hidden(stacks[name].env, encrypted.get(name, ()))
 
     def read(name: str) -> StackSpec | Faults:
         declared = stacks[name]

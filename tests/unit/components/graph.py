@@ -180,6 +180,9 @@ class _Mocks(mocks.Mocks):
 
 
 class _Recorder(mocks.MockMonitor):
+    #: The tests fake the machines themselves, so the checks must run.
+    has_machines = True
+
     def __init__(self, provider_mocks: _Mocks, graph: Graph) -> None:
         super().__init__(provider_mocks)
         self._graph = graph

@@ -34,6 +34,8 @@ OUTPUTS = {
     "caDigest",
     "clusterId",
     "dockerContext",
+    "dockerHost",
+    "dockerSshOpts",
     "ingressAddresses",
     "managerAddresses",
     "nodes",

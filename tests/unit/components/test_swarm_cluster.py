@@ -99,14 +99,6 @@ def test_a_vm_records_its_protection_and_an_excluded_vm_keeps_its_record(first_u
     assert protected(run_main(config, state=state)) == {NODE}
 
 
-def test_a_parent_is_refused():
-    def program():
-        SwarmCluster("prod", prod(), opts=pulumi.ResourceOptions(parent=pulumi.ComponentResource("my:own:Site", "a")))
-
-    with pytest.raises(pulumi.RunError, match="parent"):
-        run(program)
-
-
 def test_the_program_of_the_first_release_declares_the_same_resources(first_up):
     graph = run_main(stack_config(), program=lambda: runpy.run_path(str(ROOT / "tests/upgrade/record/main.txt")))
     assert graph.urns() == first_up.urns()

@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from tests.upgrade.compare import changes, recorded
 from tests.upgrade.engine import config_of, run
 from tests.upgrade.released import RECORD, ROOT
@@ -20,6 +21,7 @@ def _environment(monkeypatch: pytest.MonkeyPatch) -> None:
     ]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("PROXMOX_SWARM_LAB", str(RECORD / "settings"))
+    monkeypatch.setenv("PROXMOX_VE_API_TOKEN", PLACEHOLDER_TOKEN)  # as the released command set it for a preview
 
 
 @pytest.mark.parametrize("stack", sorted(REGISTERED))

@@ -1,0 +1,1 @@
+"""Turn the typed arguments of components into settings and plain values."""
