@@ -9,7 +9,7 @@ from typing import Any
 import pulumi
 import pulumi_proxmoxve as pve
 
-from proxmox_swarm.components.base.attributes import VmOutputs
+from proxmox_swarm.components.base.attributes import VmOutputs, set_for_vm
 from proxmox_swarm.components.base.former_names import former_field
 from proxmox_swarm.components.machines.proxmox import high_availability, rebuild
 from proxmox_swarm.components.machines.proxmox.imported_vm import import_vm
@@ -121,7 +121,7 @@ class VirtualMachine(pulumi.ComponentResource, VmOutputs):
             machines = {name: self.vm, **self._holders}
             self.ha = high_availability.register(args.settings, node, node.ha, machines, args.provider, self)
         self.machine = self.vm.id
-        self.set_outputs(node, args.first_boot.host_public_key if args.first_boot else node.host_key or "", [self.vm])
+        set_for_vm(self, node, args.first_boot.host_public_key if args.first_boot else node.host_key or "", [self.vm])
         protected = args.protection.get(node.name, args.settings.proxmox.protect)
         self.register_outputs({"machine": self.machine, protection.OUTPUT: protected})
 

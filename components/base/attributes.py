@@ -24,13 +24,14 @@ class GroupOutputs:
     #: The address of each node on its first network.
     addresses: pulumi.Output[list[str]]
 
-    def set_outputs(self, nodes: Iterable[AnyNode], members: Mapping[str, Any]) -> None:
-        """Set the outputs for those of the nodes that have a ``Member``."""
-        own = {node.name: node for node in nodes if node.name in members}
-        after = [members[name] for name in own]
-        self.node_names = once_ready(list(own), after)
-        self.node_ids = once_ready([member.node_id for member in after], after)
-        self.addresses = once_ready([node.address for node in own.values()], after)
+
+def set_for_group(group: GroupOutputs, nodes: Iterable[AnyNode], members: Mapping[str, Any]) -> None:
+    """Set a group's outputs, for those of the nodes that have a ``Member``."""
+    own = {node.name: node for node in nodes if node.name in members}
+    after = [members[name] for name in own]
+    group.node_names = once_ready(list(own), after)
+    group.node_ids = once_ready([member.node_id for member in after], after)
+    group.addresses = once_ready([node.address for node in own.values()], after)
 
 
 class VmOutputs:
@@ -47,7 +48,8 @@ class VmOutputs:
     #: The VM's public SSH host key.
     host_key: pulumi.Output[str]
 
-    def set_outputs(self, node: Node, host_key: pulumi.Input[str], after: Collection[pulumi.Resource]) -> None:
-        """Set the outputs, which wait for ``after``."""
-        values = (node.vm_id, node.host, node.address, node.addresses, host_key)
-        self.vm_id, self.host, self.address, self.addresses, self.host_key = (once_ready(one, after) for one in values)
+
+def set_for_vm(vm: VmOutputs, node: Node, host_key: pulumi.Input[str], after: Collection[pulumi.Resource]) -> None:
+    """Set a VM's outputs, which wait for ``after``."""
+    values = (node.vm_id, node.host, node.address, node.addresses, host_key)
+    vm.vm_id, vm.host, vm.address, vm.addresses, vm.host_key = (once_ready(value, after) for value in values)

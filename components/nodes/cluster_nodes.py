@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import pulumi
 
+from proxmox_swarm.components.base.attributes import set_for_group
 from proxmox_swarm.components.features import glusterfs, hook
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.kinds import machine_for
@@ -109,7 +110,7 @@ class ClusterNodes(pulumi.ComponentResource):
             sequence.keep(node)
         self.quorum, self.pools, self.members = sequence.quorum, sequence.pools, sequence.members
         for group in (self.quorum, *self.pools.values()):
-            group.set_outputs(settings.nodes.values(), group.members)
+            set_for_group(group, settings.nodes.values(), group.members)
         self.cluster, self.autolock = self.quorum.cluster, self.quorum.autolock
 
     def _declare_after_all_nodes(self) -> None:

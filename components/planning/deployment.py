@@ -12,8 +12,7 @@ import pulumi
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.components.base import recorded
-from proxmox_swarm.components.base.attributes import GroupOutputs, VmOutputs
+from proxmox_swarm.components.base import attributes, recorded
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.docker_stacks import command_secrets, handover
 from proxmox_swarm.components.docker_stacks.planned import plan
@@ -118,19 +117,19 @@ class Deployment:
         """Return components with the outputs of the quorum and of each pool, for the program's own resources."""
         members, settings = self._of_kind(Kind.MEMBER), self._all_settings
         quorum = self._component(cluster, Kind.MANAGER_QUORUM, "managers")
-        GroupOutputs.set_outputs(quorum, settings.managers, members)
+        attributes.set_for_group(quorum, settings.managers, members)
         (swarm,) = self._of_kind(Kind.CLUSTER).values()
         quorum.cluster_id = cast(Cluster, swarm).cluster_id
         pools = {pool: self._component(cluster, Kind.WORKER_POOL, pool) for pool in (n.pool for n in settings.workers)}
         for name, pool in pools.items():
-            GroupOutputs.set_outputs(pool, (node for node in settings.workers if node.pool == name), members)
+            attributes.set_for_group(pool, (node for node in settings.workers if node.pool == name), members)
         return quorum, pools
 
     def virtual_machines(self, cluster: pulumi.Resource) -> dict[str, Any]:
         """Return components with the outputs of each VM, for the program's own resources."""
         found = {name: self._component(cluster, Kind.VIRTUAL_MACHINE, name) for name in self._all_settings.vms}
         for name, vm in found.items():
-            VmOutputs.set_outputs(vm, self._all_settings.vms[name], self.state.outputs.host_keys.get(name, ""), ())
+            attributes.set_for_vm(vm, self._all_settings.vms[name], self.state.outputs.host_keys.get(name, ""), ())
         return found
 
     def _component(self, cluster: pulumi.Resource, kind: Kind, name: str) -> Any:

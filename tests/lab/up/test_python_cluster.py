@@ -59,6 +59,12 @@ class Example(LabShell):
     def up(self):
         self.pulumi("up", "--yes", "--skip-preview", "--stack", STACK)
 
+    def ssh(self, address, script, check=True):
+        """Log in with the host keys of the stack's outputs. Plain Pulumi does not write a known_hosts file."""
+        file = self.folder / "example_hosts"
+        file.write_text("\n".join(self.outputs(STACK)["sshKnownHosts"]))
+        return self.exec("ssh", f"-oUserKnownHostsFile={file}", f"ansible@{address}", script, check=check).stdout
+
     def changes(self):
         return self.steps(stack=STACK)
 
