@@ -25,7 +25,7 @@ from proxmox_swarm.components.machines.kinds import find_endpoint
 from proxmox_swarm.components.machines.proxmox import rebuild, stale_uploads
 from proxmox_swarm.components.nodes import offline
 from proxmox_swarm.components.nodes.node_plan import NodePlan
-from proxmox_swarm.components.planning import engine_upgrade, fact_labels, refresh_verdict, ssh_keys
+from proxmox_swarm.components.planning import engine_upgrade, fact_labels, refresh_verdict, settings_record, ssh_keys
 from proxmox_swarm.components.planning.checks import node_events, stages
 from proxmox_swarm.components.planning.last_up import read_last_up
 from proxmox_swarm.settings.model import Settings
@@ -61,6 +61,7 @@ class StackPlan:
 def gather_facts(settings: Settings) -> Facts:
     """Read the state once the command has accepted the refresh, and then ask the machines."""
     run = RunOptions.of(os.environ)
+    settings_record.answer(settings, run)
     state = recorded.read_sync(after=refresh_verdict.wait(run))
     offline_workers = offline.find(settings, state)
     run = replace(run, excluded=(*run.excluded, *offline_workers))
@@ -120,6 +121,7 @@ def plan_nodes(facts: Facts, stacks: StackPlan, data_examined: Collection[str]) 
         fact_labels=facts.labels,
         folders=glusterfs.folders(settings, stacks.planned.services),
         data_examined=data_examined,
+        records=settings_record.outputs(settings),
         endpoint=facts.endpoint,
         datastores=last.datastores,
         devices=last.devices or {},

@@ -53,7 +53,7 @@ def _refuse_lockout(declared: Sequence[str], revoked: Mapping[str, str]) -> None
     in_use = [key for identity, key in revoked.items() if identity in offered]
     if in_use and not offered & fingerprints(declared):
         raise pulumi.RunError(
-            f"swarm:access.keys revokes {describe_keys(in_use)}, which this run logs in with, and the run has none of the "
+            f"access.keys revokes {describe_keys(in_use)}, which this run logs in with, and the run has none of the "
             "remaining keys. No node was changed. Keep the old key, add the new key and run `up`. Then switch to the new "
             f"key ({KEY_VARIABLE} or ssh-agent), remove the old key and run `up` again."
         )

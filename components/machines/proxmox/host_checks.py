@@ -104,7 +104,7 @@ def _offline_host_problems(
         if move and declared == move.old:
             yield Finding.refusal(
                 f"{move.old} {NO_MEMBER}, and its VMs are now on {move.new}. If the host was renamed, replace "
-                f"{move.old} with {move.new} in Pulumi.{settings.stack}.yaml, under proxmox.hosts and in its nodes. "
+                f"{move.old} with {move.new} in {settings.source}, under proxmox.hosts and in its nodes. "
                 f"Then run {up}, which keeps the VMs"
             )
         elif move and declared == move.new:

@@ -55,7 +55,10 @@ def _stack_option(choose: Callable[[typer.Context, str], str] | None, default: s
     return typer.Option("--stack", "-s", metavar="NAME", help=text, callback=callback, show_default=not default)
 
 
-DEFAULT_STACK_HELP = "Default: $PROXMOX_SWARM_STACK, else the lab if it is in use, else the only stack that is set up."
+DEFAULT_STACK_HELP = (
+    "Default: $PROXMOX_SWARM_STACK, else the lab if it is in use, else the only stack that is set up, "
+    "else the stack that is selected in Pulumi."
+)
 #: For a command that does not change the cluster: ``stack: StackOption = DEFAULT_STACK``.
 StackOption = Annotated[str, _stack_option(_stack, DEFAULT_STACK_HELP)]
 #: For a command that can change the cluster. If the command has a ``yes`` parameter, it must ask unless that is set.

@@ -37,7 +37,10 @@ def choose(*, changes: bool = False, asks: bool = False, starts_lab: bool = Fals
     """
     if named := os.environ.get(VARIABLE):
         return named if named == hints.LAB else _announced(named, f"from {VARIABLE}")
-    stacks = default_stack.set_up()
+    stacks, reason = default_stack.set_up(), "the only one that is set up"
+    if not stacks:
+        starts_lab = starts_lab and hints.LAB in default_stack.declared()
+        stacks, reason = _selected(), "selected in Pulumi"
     if not stacks:
         return hints.LAB
     interactive = _has_terminal() and sys.stdout.isatty()
@@ -51,8 +54,8 @@ def choose(*, changes: bool = False, asks: bool = False, starts_lab: bool = Fals
     if changes and not _has_terminal():
         raise StackNotChosen(f"without a terminal, stack {stack} must be selected explicitly to change it", stacks)
     if not changes or asks:
-        return _announced(stack, "the only one that is set up")
-    if not _agrees(f"Run this on stack {stack}, the only one that is set up?"):
+        return _announced(stack, reason)
+    if not _agrees(f"Run this on stack {stack}, {reason}?"):
         raise StackNotChosen("not confirmed: nothing was changed", stacks)
     return stack
 
@@ -68,7 +71,7 @@ def choose_to_extend(default: str) -> str:
 
     Raises StackNotChosen if there are several real stacks.
     """
-    stacks = default_stack.real()
+    stacks = default_stack.real() or _selected()
     if not stacks or os.environ.get(VARIABLE, hints.LAB) != hints.LAB:
         return choose_for_setup(default)
     if len(stacks) > 1:
@@ -84,9 +87,15 @@ def require_valid_name(stack: str) -> None:
 
 def guess() -> str:
     """Return the stack that an interactive command would most likely choose, without printing or prompting."""
-    stacks = default_stack.set_up()
+    stacks = default_stack.set_up() or _selected()
     lab_in_use = default_stack.is_in_lab(hints.LAB) and default_stack.is_lab_running()
     return os.environ.get(VARIABLE) or (stacks[0] if stacks and not lab_in_use else hints.LAB)
+
+
+def _selected() -> list[str]:
+    """Return the stack of a user who works with plain Pulumi and has never run ``setup``, unless the lab has a stack."""
+    name = "" if default_stack.is_in_lab(hints.LAB) else default_stack.selected()
+    return [] if name in ("", hints.LAB) else [name]
 
 
 def _announced(stack: str, reason: str) -> str:

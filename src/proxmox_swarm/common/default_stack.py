@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 import os
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from proxmox_swarm.common.lab_directory import LAB, lab_directory
@@ -34,6 +37,24 @@ def set_up() -> list[str]:
         if name != LAB and environment and (_is_created(name) or b"PULUMI_CONFIG_PASSPHRASE" not in environment):
             found.append(name)
     return found
+
+
+def selected() -> str:
+    """Return the Pulumi stack that plain ``pulumi`` would use in this project, or "" if there is none.
+
+    The CLI takes a second to tell. It keeps the selection in a file that is named after the path of Pulumi.yaml
+    (sdk/go/common/workspace/workspace.go, 3.259).
+    """
+    name = os.environ.get("PULUMI_STACK", "")
+    folder = Path(os.environ.get("PULUMI_HOME") or Path.home() / ".pulumi") / "workspaces"
+    # Go's working directory keeps the symbolic links of $PWD.
+    here = [path for path in (os.environ.get("PWD"), Path.cwd()) if path and os.path.realpath(path) == str(Path.cwd())]
+    digests = (hashlib.sha1(os.fsencode(Path(path, "Pulumi.yaml")), usedforsecurity=False).hexdigest() for path in here)
+    with suppress(OSError, ValueError):
+        # A renamed project leaves its former file behind.
+        if not name and (files := [file for one in digests for file in folder.glob(f"*-{one}-workspace.json")]):
+            name = json.loads(max(files, key=lambda file: file.stat().st_mtime).read_bytes()).get("stack") or ""
+    return name.rpartition("/")[2] if Path("Pulumi.yaml").exists() else ""
 
 
 def real() -> list[str]:

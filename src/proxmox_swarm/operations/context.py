@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from proxmox_swarm.common import hints, run_id
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.lab_directory import lab_directory
 from proxmox_swarm.providers.workarounds import file_backend
 from proxmox_swarm.runner.backend import has_backend, require_backend
 from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import require_within_limits
+from proxmox_swarm.runner.stack_settings import project_name, require_within_limits
 from proxmox_swarm.runner.virtualenv import require_virtualenv
 
 if TYPE_CHECKING:  # this import loads the Proxmox VE API client, which takes a tenth of a second
@@ -58,7 +59,7 @@ def is_only_in_lab(stack: str) -> bool:
     if hints.in_lab() or stack == "prod":
         return False
     use_environment(stack, os.environ)
-    state_file = file_backend.checkpoint(lab_directory() / "state", "swarm", stack)
-    with contextlib.suppress(PermissionError):  # the lab may belong to root
+    with contextlib.suppress(PermissionError, CommandError):  # the lab may belong to root; `up` checks Pulumi.yaml
+        state_file = file_backend.checkpoint(lab_directory() / "state", project_name(Path.cwd()), stack)
         return not has_backend(Path.cwd(), os.environ) and state_file.exists()
     return False

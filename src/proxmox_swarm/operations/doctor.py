@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,10 +18,10 @@ from proxmox_swarm.operations.stacks.update import recorded_images
 from proxmox_swarm.project.catalog import upgrade
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.runner.backend import belongs_to_state, require_backend
+from proxmox_swarm.runner.declared import current_settings
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 from proxmox_swarm.state.deployed import Deployed
@@ -38,7 +39,7 @@ from proxmox_swarm.swarm.status.collect import look
 
 def findings(stack: str, project: Path) -> Iterator[Finding]:
     """Yield the result of each check as it finishes."""
-    settings = read_settings(project, stack)
+    settings = current_settings(Stack(stack, project, os.environ))
     yield Finding(f"settings of stack {stack}")
     try:
         require_optional(project, stack)
@@ -112,7 +113,7 @@ def _logins(stack: Stack, state: State, swarm: Swarm) -> Iterator[Finding]:
                 f"registry login of {', '.join(services)}",
                 f"the registry rejects it on {engine.where}: {answer}",
                 f"store the current password with `{hints.command(stack.name, 'secret', 'set', 'NAME')}`, "
-                f"using the secret's name from `swarm:registries`, then run `{hints.up(stack.name)}`",
+                f"using the secret's name from `registries`, then run `{hints.up(stack.name)}`",
             )
 
 

@@ -98,18 +98,19 @@ def lines(
     found: Sequence[ImportedNode],
     daemons: Sequence[Mapping[str, object]],
     networks: Mapping[str, schema.Network],
+    project: str,
 ) -> list[str]:
     """Return the lines to add under ``config`` in ``Pulumi.<stack>.yaml``."""
-    written = ["  swarm:nodes:"]
+    written = [f"  {project}:nodes:"]
     for entry in sorted(found, key=lambda entry: natural(entry.name)):
         written.append(f"    {entry.name}: {_flow(entry.settings)}")
     if cluster := cluster_settings(swarm):
-        written.append(f"  swarm:cluster: {_flow(cluster)}")
+        written.append(f"  {project}:cluster: {_flow(cluster)}")
     pools = [ip_network(pool) for pool in swarm.address_pool]
     if any(pool.overlaps(network.subnet) for pool in pools for network in networks.values()):
-        written.append("  swarm:guards: {overlappingAddressPool: true}")
+        written.append(f"  {project}:guards: {{overlappingAddressPool: true}}")
     if common := common_daemon(daemons):
-        written.append(f"  swarm:docker: {_flow({'daemon': common})}")
+        written.append(f"  {project}:docker: {_flow({'daemon': common})}")
     return written
 
 

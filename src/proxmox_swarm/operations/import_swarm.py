@@ -18,8 +18,9 @@ from proxmox_swarm.operations.import_settings import ImportedNode, InspectedNode
 from proxmox_swarm.proxmox import adoption, ownership
 from proxmox_swarm.proxmox.api.client import Client, Guest, open_client
 from proxmox_swarm.proxmox.ownership import Inventory
+from proxmox_swarm.runner.declared import require_in_file
 from proxmox_swarm.runner.known_hosts import known_hosts_file
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors
+from proxmox_swarm.runner.stack_settings import file_errors, project_name
 from proxmox_swarm.settings import read_stack_file
 from proxmox_swarm.settings.includes import with_includes
 from proxmox_swarm.settings.parse import Draft, parse
@@ -55,7 +56,8 @@ def import_swarm(stack: str, project: Path, address: str, say: Callable[[str], N
     inspected = map_parallel(inspect_node, swarm.nodes)
     found = [declare(node, draft.networks, draft.proxmox.hosts) for node in inspected]
     say(f"# swarm {swarm.cluster_id}, {counted(found, 'node')}. For Pulumi.{stack}.yaml, under config:")
-    for line in lines(swarm, found, [node.daemon for node in inspected if not node.trouble], draft.networks):
+    daemons = [node.daemon for node in inspected if not node.trouble]
+    for line in lines(swarm, found, daemons, draft.networks, project_name(project)):
         say(line)
     notes = [(entry.name, note) for entry in found for note in _notes(client, guests, entry)]
     if notes:
@@ -66,17 +68,19 @@ def import_swarm(stack: str, project: Path, address: str, say: Callable[[str], N
 
 
 def _draft(stack: str, project: Path) -> Draft:
+    require_in_file(project, stack, f"Declare the nodes in the Pulumi program as {manual.page('import')} describes")
     file = project / f"Pulumi.{stack}.yaml"
     if not file.exists():
         raise CommandError(
             f"there is no {file.name} in {project}. Create it with the sections proxmox, networks and access"
         )
+    name = project_name(project)
     with file_errors(file):
-        raw = with_includes(read_stack_file(file, PROJECT), project=PROJECT, stack=stack, base=project)
+        raw = with_includes(read_stack_file(file, name), project=name, stack=stack, base=project)
     draft = parse(raw)
     problems = [problem for problem in draft.problems if problem.path[0] in REQUIRED_SECTIONS]
     if problems or not draft.networks:
-        text = "\n".join(problem.line(PROJECT) for problem in problems)
+        text = "\n".join(problem.line(name) for problem in problems)
         text += f"\n`import` is for VMs on Proxmox VE. For other hosts see {manual.page('hosts')}"
         raise CommandError(
             f"{file.name} must declare {', '.join(REQUIRED_SECTIONS)} before a swarm can be imported", text.strip()

@@ -17,10 +17,11 @@ from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.runner import encryption
 from proxmox_swarm.runner.backend import require_backend
+from proxmox_swarm.runner.declared import is_in_program, last_settings, require_in_file
 from proxmox_swarm.runner.environment import environment_file, use_environment, use_tools
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack, move_salt_up
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, key_fields, read_settings, top_level
+from proxmox_swarm.runner.stack_settings import file_errors, key_fields, project_name, read_settings, top_level
 from proxmox_swarm.settings import edit, includes, limits, stackfile
 from proxmox_swarm.settings.errors import listed
 from proxmox_swarm.settings.schema import Generate
@@ -67,7 +68,7 @@ def list_secrets(stack: str, warn: Say) -> list[ListedSecret]:
         from proxmox_swarm.operations.lab.settings import stack_file  # other stacks do not import the lab
 
         file = stack_file(project)
-    settings = read_settings(project, stack, file)
+    settings = last_settings(project, stack) if is_in_program(project, stack) else read_settings(project, stack, file)
     try:
         specs = read_compose_files(project, settings)
     except (CommandError, ToolchainError) as error:
@@ -109,11 +110,16 @@ def find_place(stack: str, name: str, say: Say, *, env_of: str | None = None) ->
     if not (_VARIABLE if env_of else _SECRET).fullmatch(name):  # the error omits the name, which may be NAME=VALUE
         accepted = "letters, digits and _" if env_of else "up to 64 letters, digits, dots, - and _"
         raise CommandError(f"the name may only contain {accepted}. The value comes from a prompt, --file or a pipe")
+    use_environment(stack, os.environ)
+    instead = (
+        "Store the value with `pulumi config set --secret NAME`, pass `Config().require_secret(NAME)` to the cluster"
+    )
+    require_in_file(Path.cwd(), stack, instead)
     if not Path(f"Pulumi.{stack}.yaml").exists():
         raise CommandError(f"there is no Pulumi.{stack}.yaml in {Path.cwd()}. Run this in the project's folder")
     opened, file = _open(stack, say)
     with file_errors(file):
-        written = stackfile.read(file, PROJECT)
+        written = stackfile.read(file, project_name(opened.project))
     values = includes.read_includes(written.values, opened.project, opened.environment).values
     stacks = _value_at(values, ("stacks",))
     if env_of and not (isinstance(stacks, dict) and env_of in stacks):
@@ -138,7 +144,9 @@ def write(place: Place, value: bytes) -> None:
     _require_room(place, text)
     encrypted = encryption.encrypt(place.stack, place.file, text)
     try:
-        content = edit.with_setting(edit.read(place.file), PROJECT, place.path, encrypted.value)
+        content = edit.with_setting(
+            edit.read(place.file), project_name(place.stack.project), place.path, encrypted.value
+        )
         for field, field_value in encrypted.key_fields.items():
             content = edit.with_value(content, (field,), field_value)
         edit.write(place.file, content)
@@ -195,7 +203,7 @@ def _require_room(place: Place, text: str) -> None:
     """
     config = top_level(place.file).get("config") or {}
     section, *rest = place.path
-    replaced = _value_at(config, (f"{PROJECT}:{section}", *rest, "secure"))
+    replaced = _value_at(config, (f"{project_name(place.stack.project)}:{section}", *rest, "secure"))
     # A ciphertext is longer than its plaintext, so this overestimates the size.
     others = len(json.dumps(json.dumps(config, default=str))) - len(str(replaced or ""))
     if others + len(json.dumps(json.dumps(text, ensure_ascii=False), ensure_ascii=False).encode()) > (

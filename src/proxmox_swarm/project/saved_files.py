@@ -14,7 +14,7 @@ from pathlib import Path, PurePosixPath
 
 from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner.stack_settings import PROJECT
+from proxmox_swarm.runner.stack_settings import project_name
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.settings.includes import expand
 from proxmox_swarm.settings.stackfile import read_stack_file
@@ -44,11 +44,11 @@ def collect(project: Path, settings: Settings, environment: Mapping[str, str], n
     """Read the project's files and the outside files that the settings refer to, except those in or under ``never``."""
     project = _absolute(project)
     stack_file = project / f"Pulumi.{settings.stack}.yaml"
-    included = read_stack_file(stack_file, PROJECT).get("include")
+    included = read_stack_file(stack_file, project_name(project)).get("include") if settings.from_file else None
     stacks = settings.stacks.values()
     compose_files = [_absolute(project / file) for stack in stacks for file in stack.files]
     named = {
-        stack_file,
+        *([stack_file] if stack_file.exists() else []),
         *(
             _absolute(project / expand(entry, environment))
             for entry in (included if isinstance(included, list) else ())

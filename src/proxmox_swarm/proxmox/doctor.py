@@ -48,7 +48,7 @@ def examine(
         nodes = [node for node in settings.vms.values() if node.host == host]
         if host not in members:
             names = ", ".join(sorted(members))
-            yield Finding(f"host {host}", f"not in the cluster, which has {names}", "correct swarm:proxmox.hosts")
+            yield Finding(f"host {host}", f"not in the cluster, which has {names}", "correct proxmox.hosts")
         elif members[host].get("status") != "online":
             offline = Finding(f"host {host}", "offline", "start it, or continue without it: `up` excludes its nodes")
             yield offline.blocking_if(any(node.vm_id not in guests for node in nodes))  # `up` cannot create a VM there
@@ -163,9 +163,9 @@ def _check_storages(settings: Settings, host: str, missing: Sequence[Node], ask:
         subject, entry = f"storage {name} of {host}", listed.get(name)
         if entry is None:
             problem = f"missing, or hidden from these credentials (visible: {', '.join(sorted(listed)) or 'none'})"
-            yield Finding(subject, problem, f"{_GRANT_HINT}. Otherwise correct swarm:proxmox.hosts.{host}")
+            yield Finding(subject, problem, f"{_GRANT_HINT}. Otherwise correct proxmox.hosts.{host}")
         elif not int(entry.get("enabled", 1)):
-            fix = f"enable it for {host} (Datacenter, Storage, {name}: Nodes, Enable), or correct swarm:proxmox.hosts.{host}"
+            fix = f"enable it for {host} (Datacenter, Storage, {name}: Nodes, Enable), or correct proxmox.hosts.{host}"
             yield Finding(subject, "disabled, or restricted to other hosts", fix)
         elif not int(entry.get("active", 1)):
             yield Finding(subject, "not active", f"run `pvesm status` on {host} to see why")
@@ -176,7 +176,7 @@ def _check_storages(settings: Settings, host: str, missing: Sequence[Node], ask:
                 )
                 problem = f"a storage of type {entry.get('type')} cannot store {', '.join(sorted(lacking))} content"
                 yield Finding(
-                    subject, problem, f"choose another storage in swarm:proxmox.hosts.{host} (suitable: {suitable})"
+                    subject, problem, f"choose another storage in proxmox.hosts.{host} (suitable: {suitable})"
                 )
                 continue
             fix = f"pvesm set {name} --content {','.join(sorted(has | lacking))}"
@@ -219,7 +219,7 @@ def _check_bridges(host: str, nodes: Sequence[Node], ask: Ask) -> Iterator[Findi
     for name, vlans in vlans_by_bridge.items():
         entry = listed.get(name)
         if entry is None:
-            fix = f"{_GRANT_HINT}. Otherwise create it, or choose another bridge in swarm:networks"
+            fix = f"{_GRANT_HINT}. Otherwise create it, or choose another bridge in `networks`"
             yield Finding(f"bridge {name} of {host}", "missing, or hidden from these credentials", fix)
         else:
             yield check_vlans(host, entry, vlans)

@@ -37,7 +37,7 @@ def _check_image(settings: Settings, host: str, ask: Ask) -> Finding:
         ask(f"nodes/{host}/query-url-metadata", url=image.url)
     except ProxmoxError as error:
         fix = (
-            f"check the DNS and gateway of {host}, and swarm:proxmox.image.url: "
+            f"check the DNS and gateway of {host}, and proxmox.image.url: "
             "download servers remove dated images after some months"
         )
         return Finding(subject, f"missing, and cannot be downloaded: {error}", fix)
@@ -50,7 +50,7 @@ def _check_agent(name: str, path: str, ask: Ask) -> Finding:
     except ProxmoxError as error:
         fix = (
             f"on {name}, run `sudo apt-get update && sudo apt-get install -y qemu-guest-agent && sudo systemctl restart "
-            "qemu-guest-agent`. If DNS does not work on the node, declare swarm:os.dns, and `up` installs the agent"
+            "qemu-guest-agent`. If DNS does not work on the node, declare os.dns, and `up` installs the agent"
         )
         return Finding(f"guest agent of {name}", str(error), fix)
     return Finding(f"guest agent of {name}")

@@ -42,5 +42,5 @@ def check(host: str, servers: Sequence[str], *, new_nodes: bool) -> Finding:
         if servers
         else "the host has no name server that its nodes could inherit"
     )
-    fix = "declare a name server for the nodes, such as your router: `swarm:os: {dns: {servers: [ADDRESS]}}`"
+    fix = "declare a name server for the nodes, such as your router: `os: {dns: {servers: [ADDRESS]}}`"
     return Finding(subject, problem, fix, warning=not (all_unreachable and new_nodes))

@@ -17,6 +17,7 @@ from typing import Any
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.proxmox import hosts
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError, tags_of
 
@@ -47,8 +48,8 @@ class Marker:
 
     @property
     def tag(self) -> str:
-        """The stack's VM tag. It duplicates ``Settings.marker``, whose import would cost the provider process 0.2 s."""
-        return f"{self.project}-{self.stack}".lower()
+        """The stack's VM tag."""
+        return marker_of(self.project, self.stack)
 
     @classmethod
     def find(cls, description: str) -> Marker | None:

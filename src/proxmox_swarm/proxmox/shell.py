@@ -149,7 +149,7 @@ class Shell:
         except (OSError, asyncssh.Error) as error:
             raise SshError(
                 f"{server}: {str(error) or 'timed out'}",
-                "open that port for this machine, or correct the host's `ssh` under swarm:proxmox.hosts",
+                "open that port for this machine, or correct the host's `ssh` under proxmox.hosts",
             ) from None
         if not tried:
             raise SshError(

@@ -19,8 +19,9 @@ from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import machines, sessions
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
+from proxmox_swarm.runner.settings_source import is_in_program
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors
+from proxmox_swarm.runner.stack_settings import file_errors, project_name
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.stackfile import ENCRYPTED, read_stack_file
 from proxmox_swarm.settings.yaml_values import read_yaml
@@ -35,9 +36,10 @@ def preview_without_state(
     The preview uses a temporary backend, passphrase and copy of the stack file, so nothing in the project changes.
     """
     source = stack.project / f"Pulumi.{stack.name}.yaml"
-    if not source.exists():
+    in_program = is_in_program(stack.project, stack.name)
+    if not (source.exists() or in_program):
         raise CommandError(f"the stack file {source.name} does not exist. To write it, see {manual.page('settings')}")
-    config = _read_config(source)
+    config = _read_config(source, in_program=in_program) if source.exists() else {}
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         home = folder / "home"
@@ -65,10 +67,11 @@ def preview_without_state(
         return sessions.run(["pulumi", *args], stack.project, environment, stdout=output).returncode
 
 
-def _read_config(source: Path) -> Any:
+def _read_config(source: Path, *, in_program: bool) -> Any:
     """Return the settings in a stack file, without the encryption salt or key, which only operators can use."""
     with file_errors(source):
-        read_stack_file(source, PROJECT)  # validate first: Pulumi's own errors have no line number
+        if not in_program:  # validate first: Pulumi's own errors have no line number
+            read_stack_file(source, project_name(source.parent))
         content = read_yaml(source)
     return content.get("config") or {} if isinstance(content, dict) else {}
 

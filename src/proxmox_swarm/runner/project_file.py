@@ -6,7 +6,8 @@ import os
 from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner.stack_settings import PROJECT, top_level
+from proxmox_swarm.runner.settings_source import is_in_program
+from proxmox_swarm.runner.stack_settings import project_name, top_level
 from proxmox_swarm.settings import SettingsError, edit, includes, read_stack_file
 
 #: An older ``Pulumi.yaml`` declares these sections without a default, so Pulumi requires them in every stack file.
@@ -14,8 +15,8 @@ _VM_SECTIONS = ("proxmox", "networks")
 
 
 def uses_proxmox(project: Path, stack: str) -> bool:
-    """Return whether the settings have a ``proxmox`` section. Returns False if they cannot be read."""
-    return bool(_settings_with_includes(project, stack).get("proxmox"))
+    """Return whether the stack file has a ``proxmox`` section that can be read, or the program may declare one."""
+    return bool(_settings_with_includes(project, stack).get("proxmox")) or is_in_program(project, stack)
 
 
 def has_only_hosts(project: Path, stack: str) -> bool:
@@ -67,6 +68,6 @@ def _settings_with_includes(project: Path, stack: str) -> dict[str, object]:
 
 def _stack_file_settings(project: Path, stack: str) -> dict[str, object]:
     try:
-        return read_stack_file(project / f"Pulumi.{stack}.yaml", PROJECT)
-    except (OSError, SettingsError):  # reported when the settings are used
+        return read_stack_file(project / f"Pulumi.{stack}.yaml", project_name(project))
+    except (OSError, SettingsError, CommandError):  # reported when the settings are used
         return {}

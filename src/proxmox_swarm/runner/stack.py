@@ -21,6 +21,7 @@ from proxmox_swarm.providers.workarounds import file_backend
 from proxmox_swarm.runner import lock, sessions
 from proxmox_swarm.runner.backend_url import without_password
 from proxmox_swarm.runner.lock import Lock
+from proxmox_swarm.runner.settings_source import is_in_program
 from proxmox_swarm.runner.stack_settings import key_fields, project_name
 from proxmox_swarm.settings import edit
 from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
@@ -84,7 +85,7 @@ class Stack:
     def _missing_error(self) -> CommandError:
         if self.name == hints.LAB:
             return CommandError(hints.no_lab(f"the lab has no stack {self.name}"))
-        if not (self.project / f"Pulumi.{self.name}.yaml").exists():
+        if not (self.project / f"Pulumi.{self.name}.yaml").exists() and not is_in_program(self.project, self.name):
             return CommandError(
                 f"stack {self.name} does not exist. This project's stacks: {', '.join(declared()) or 'none'}"
             )

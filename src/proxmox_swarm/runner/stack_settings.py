@@ -13,7 +13,8 @@ from proxmox_swarm.settings import Settings, SettingsError, reader
 from proxmox_swarm.settings.yaml_file import Unreadable
 from proxmox_swarm.settings.yaml_values import read_yaml
 
-PROJECT = "swarm"
+#: The name of the project that `new` writes. It applies to a stack file that has no project yet.
+DEFAULT_PROJECT = "swarm"
 
 
 def read_settings(project: Path, stack: str, file: Path | None = None) -> Settings:
@@ -25,7 +26,7 @@ def read_settings(project: Path, stack: str, file: Path | None = None) -> Settin
             hint = f"--stack selects a cluster. Give the Docker stack {stack} as an argument, without --stack"
         raise CommandError(f"the stack file {file.name} does not exist in {project}. {hint}")
     with file_errors(file):
-        return reader.read_settings(file, project=PROJECT, stack=stack, base=project)
+        return reader.read_settings(file, project=project_name(project), stack=stack, base=project)
 
 
 def require_within_limits(project: Path, stack: str) -> None:
@@ -33,7 +34,7 @@ def require_within_limits(project: Path, stack: str) -> None:
     file = project / f"Pulumi.{stack}.yaml"
     if file.exists():
         with file_errors(file):
-            reader.check_limits(file, project=PROJECT, stack=stack, base=project)
+            reader.check_limits(file, project=project_name(project), stack=stack, base=project)
 
 
 def top_level(file: Path) -> dict[str, Any]:
@@ -53,7 +54,7 @@ def key_fields(file: Path) -> dict[str, str]:
 def project_name(project: Path) -> str:
     """Return the name of the Pulumi project in the folder ``project``. Raises CommandError."""
     file = project / "Pulumi.yaml"
-    if not (name := top_level(file).get("name")):
+    if not (name := top_level(file).get("name") if file.exists() else DEFAULT_PROJECT):
         raise CommandError(f"{file} has no `name` key. Add the name of the Pulumi project")
     return str(name)
 

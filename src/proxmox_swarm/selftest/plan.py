@@ -21,7 +21,8 @@ from proxmox_swarm.proxmox.api.client import Ask
 from proxmox_swarm.proxmox.ownership import responding_addresses
 from proxmox_swarm.proxmox.shell import Shell, SshError
 from proxmox_swarm.proxmox.survey import configured_addresses
-from proxmox_swarm.runner.stack_settings import PROJECT
+from proxmox_swarm.runner.declared import is_in_program, last_settings
+from proxmox_swarm.runner.stack_settings import project_name
 from proxmox_swarm.selftest.leftovers import vm_ids
 from proxmox_swarm.settings import Settings, SettingsError, read_stack_file, resolve
 from proxmox_swarm.settings.derive import address_on
@@ -54,6 +55,8 @@ CPU, MEMORY, BOOT = 2, 2, 8
 IDS = range(90_000, 99_000, 10)
 #: The maximum number of candidate addresses that are probed on each network.
 PROBED = 40
+#: The name of the test cluster's own Pulumi project.
+TEST_PROJECT = "swarm"
 
 
 @dataclass(frozen=True)
@@ -75,7 +78,7 @@ class Plan:
     def settings(self) -> Settings:
         """Return the validated settings. Raises CommandError."""
         try:
-            return resolve(self.config, project=PROJECT, stack=self.name)
+            return resolve(self.config, project=TEST_PROJECT, stack=self.name)
         except SettingsError as error:
             raise CommandError("the settings of the test cluster are invalid", str(error)) from None
 
@@ -129,8 +132,12 @@ def choose(
 
 def raw_stack_settings(project: Path, stack: str) -> Config:
     """Return a stack's raw settings, merged with its included files."""
-    own = read_stack_file(project / f"Pulumi.{stack}.yaml", PROJECT)
-    return with_includes(own, project=PROJECT, stack=stack, base=project)
+    if is_in_program(project, stack):
+        return dict(last_settings(project, stack).raw)
+    name = project_name(project)
+    return with_includes(
+        read_stack_file(project / f"Pulumi.{stack}.yaml", name), project=name, stack=stack, base=project
+    )
 
 
 def inherited(project: Path, stack: str) -> Config:
@@ -142,10 +149,10 @@ def inherited(project: Path, stack: str) -> Config:
     }
     for section, keys in INHERITED_ONLY.items():
         config[section] = {key: value for key, value in settings.get(section, {}).items() if key in keys}
-    if encrypted := [f"swarm:{section}" for section, values in config.items() if ENCRYPTED in json.dumps(values)]:
+    if encrypted := [section for section, values in config.items() if ENCRYPTED in json.dumps(values)]:
         raise CommandError(
             f"stack {stack} has an encrypted value in {', '.join(encrypted)}, which the test cluster cannot decrypt. "
-            "Move that value to a file listed in swarm:include"
+            "Move that value to a file listed in `include`"
         )
     return {section: values for section, values in config.items() if values}
 

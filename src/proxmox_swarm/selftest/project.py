@@ -24,9 +24,8 @@ from proxmox_swarm.project import new_project
 from proxmox_swarm.runner import known_hosts, sessions, temp_folder
 from proxmox_swarm.runner.run import run_folder, state_home
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import PROJECT
-from proxmox_swarm.selftest.plan import Config, Plan
-from proxmox_swarm.settings import run_options
+from proxmox_swarm.selftest.plan import TEST_PROJECT, Config, Plan
+from proxmox_swarm.settings import edit, run_options
 
 POLL_INTERVAL = 0.2
 #: Seconds without output after which the command prints that it is still running.
@@ -86,13 +85,15 @@ class Project:
         new_project.write(self.folder)
         if not (self.folder / ".venv").exists():  # the package is not installed in a virtual environment
             (self.folder / ".venv").symlink_to(self.origin.resolve() / ".venv")
+        file = self.folder / "Pulumi.yaml"  # `new` may name a project after its folder, and the name marks the VMs.
+        edit.write(file, edit.with_value(edit.read(file), ("name",), TEST_PROJECT))
         (self.folder / "state").mkdir()
         atomic.write(self.folder / "passphrase", self.passphrase)
         atomic.write(self._plan, json.dumps(asdict(plan)))
 
     def declare(self, name: str, config: Config) -> None:
         """Write the stack's settings."""
-        prefixed = {f"{PROJECT}:{key}": value for key, value in config.items()}
+        prefixed = {f"{TEST_PROJECT}:{key}": value for key, value in config.items()}
         atomic.write(
             self.folder / f"Pulumi.{name}.yaml", json.dumps({"config": prefixed}, indent=2, ensure_ascii=False)
         )

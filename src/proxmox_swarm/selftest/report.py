@@ -20,8 +20,8 @@ from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.host.ssh.credentials import JUMP_VARIABLE, KEY_VARIABLE
 from proxmox_swarm.proxmox.api.client import ProxmoxError, open_client
 from proxmox_swarm.proxmox.api.connection import user
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.run import state_home
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts
 from proxmox_swarm.selftest.anonymize import Anonymizer
 from proxmox_swarm.selftest.plan import NODES, raw_stack_settings
@@ -125,7 +125,7 @@ def write_doctor_report(stack: str, project: Path, found: Sequence[Finding], err
     """Write the report for the findings of ``doctor`` and the error that ended it, if any. Raises CommandError."""
     report = Report("doctor", project, stack)
     try:
-        settings = read_settings(project, stack)
+        settings = last_settings(project, stack)
     except CommandError:
         # Omit the error: it quotes the settings, and their names and secrets are unknown to the anonymizer.
         report.sections["error"] = "the settings cannot be read"

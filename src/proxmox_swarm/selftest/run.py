@@ -16,8 +16,8 @@ from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.proxmox import preflight
 from proxmox_swarm.proxmox.api.client import Client, ProxmoxError, open_client
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.run import Say
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.selftest import facts, leftovers, report
 from proxmox_swarm.selftest.plan import Options, Plan, choose, describe, require_vms
 from proxmox_swarm.selftest.project import Interrupted, Project
@@ -51,7 +51,7 @@ class Selftest:
 
     def run(self, options: Options, confirm: Callable[[str], None] | None, *, keep: bool, file: Path | None) -> str:
         """Run the test and return its result. ``keep`` stops at the first failure and keeps the VMs. Raises CommandError."""
-        settings = read_settings(self._folder, self._stack)
+        settings = last_settings(self._folder, self._stack)
         require_vms(settings)
         self._report.add_settings(self._folder, settings)
         self._report.add_hosts(settings)

@@ -15,6 +15,7 @@ from typing import ClassVar
 
 from pydantic import SecretStr
 
+from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.settings import schema
 from proxmox_swarm.settings.derive import STORAGE, disk_serial, holder_name
 from proxmox_swarm.settings.secret_commands import FromCommand
@@ -138,6 +139,15 @@ class Settings:
     secret_commands: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     #: The names of each Docker stack's ``env`` variables that the Pulumi program got as secrets.
     secret_variables: Mapping[str, frozenset[str]] = field(default_factory=dict, kw_only=True)
+    #: The raw settings that these were resolved from, merged with their included files. They may contain secrets.
+    raw: Mapping[str, object] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
+    #: Whether the settings were read from the stack file. Otherwise they are declared in Python.
+    from_file: bool = field(default=False, kw_only=True, compare=False)
+
+    @property
+    def source(self) -> str:
+        """The place where the user changes the settings, for messages."""
+        return f"Pulumi.{self.stack}.yaml" if self.from_file else "the Pulumi program"
 
     def with_variables(self, variables: Mapping[str, Mapping[str, str]]) -> Settings:
         """Return the settings with more values in the ``env`` of Docker stacks."""
@@ -199,7 +209,7 @@ class Settings:
     @property
     def marker(self) -> str:
         """The Proxmox VE tag that marks every VM of this stack."""
-        return f"{self.project}-{self.stack}".lower()
+        return marker_of(self.project, self.stack)
 
     @property
     def managers(self) -> tuple[AnyNode, ...]:

@@ -26,7 +26,7 @@ def read_settings(
     file (``--config-file``). The stack file is still checked, because Pulumi does not report what it ignored or converted.
     """
     if from_pulumi is not None and not file.exists():
-        return load(from_pulumi, project=project, stack=stack, base=base)
+        return replace(load(from_pulumi, project=project, stack=stack, base=base), from_file=True)
     stack_file = stackfile.read(file, project)
     encrypted = set(stackfile.encrypted_paths(stack_file.values))
     given = stack_file.values if from_pulumi is None else from_pulumi
@@ -39,10 +39,10 @@ def read_settings(
         masked = {name: _masked(value, (name,), encrypted) for name, value in values.items()}
         merged = includes.with_includes(masked, project=project, stack=stack, base=base, documents=included)
         settings = resolve(merged, project=project, stack=stack)
-    if masked == values:
-        return settings
-    with _with_locations(stack_file, included, lambda problem: replace(problem, value=None, hint="")):
-        return load(values, project=project, stack=stack, base=base)
+    if masked != values:
+        with _with_locations(stack_file, included, lambda problem: replace(problem, value=None, hint="")):
+            settings = load(values, project=project, stack=stack, base=base)
+    return replace(settings, raw=merged, from_file=True)  # The state records ``raw``, so encrypted values stay masked.
 
 
 def check_limits(file: Path, *, project: str, stack: str, base: Path) -> None:

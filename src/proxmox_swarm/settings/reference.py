@@ -28,7 +28,7 @@ INTRODUCTION = f"""# Settings
 
 <!-- Generated: see contributing/README.md. -->
 
-The settings of a cluster are in its stack file, `Pulumi.<stack>.yaml`. Each top-level key goes under `config:`, with the prefix `swarm:`. `proxmox-swarm setup` writes this file for you. The following file declares three managers and one Docker stack:
+The settings of a cluster are in its stack file, `Pulumi.<stack>.yaml`. Each top-level key goes under `config:`, with the name of the Pulumi project as its prefix. The examples use the name `swarm`. `proxmox-swarm setup` writes this file for you. The following file declares three managers and one Docker stack:
 
 ```yaml
 config:

@@ -70,6 +70,7 @@ def resolve(config: Mapping[str, object], *, project: str, stack: str) -> Settin
         secrets=draft.secrets,
         registries=draft.registries,
         stacks={name: _stack(name, declared, draft.deadlines) for name, declared in draft.stacks.items()},
+        raw=config,
     )
 
 

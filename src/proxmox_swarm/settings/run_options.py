@@ -14,6 +14,7 @@ VARIABLE = "PROXMOX_SWARM_RUN"
 ALLOW_DATA_LOSS = "PROXMOX_SWARM_ALLOW_DATA_LOSS"
 #: The possible contents of the ``refresh_verdict`` file.
 CONTINUE, STOP = "continue", "stop"
+_ONLY_IF_SET = ("deploy_scope", "settings_file")
 
 
 @dataclass(frozen=True)
@@ -42,6 +43,8 @@ class RunOptions:
     allow_data_loss: tuple[str, ...] = ()
     #: In a run of ``deploy``, the file with its ``DeployScope``.
     deploy_scope: str | None = None
+    #: The file to which the program writes its settings, instead of declaring the cluster.
+    settings_file: str | None = None
 
     @staticmethod
     def of(environment: Mapping[str, str]) -> RunOptions:
@@ -60,7 +63,7 @@ class RunOptions:
     def added_to(self, environment: Mapping[str, str]) -> dict[str, str]:
         """Return a copy of the environment in which these options replace any existing run options."""
         others = {name: value for name, value in environment.items() if name not in OPTION_VARIABLES}
-        values = {name: value for name, value in asdict(self).items() if name != "deploy_scope" or value}
+        values = {name: value for name, value in asdict(self).items() if value or name not in _ONLY_IF_SET}
         return {**others, VARIABLE: json.dumps(values, separators=(",", ":"))}
 
 

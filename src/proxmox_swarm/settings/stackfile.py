@@ -152,13 +152,13 @@ def _intended_section(namespace: str, name: str, node: yaml.Node, project: str) 
     close = difflib.get_close_matches(name[:40].lower(), SECTIONS, n=1, cutoff=0.8)
     if not close or isinstance(node, yaml.ScalarNode):
         return None
-    if difflib.SequenceMatcher(None, namespace[:40].strip().lower(), project).ratio() >= 0.75:
+    if difflib.SequenceMatcher(None, namespace[:40].strip().lower(), project[:40].lower()).ratio() >= 0.75:
         return close[0]
     # With any other prefix, only the content identifies a section. Any mapping of strings would be valid as `secrets`.
     value = _mask_encrypted(Document("", node).value(node))
     if name not in SECTIONS or not value or limits.check({name: value}):
         return None
-    if project in namespace.lower():
+    if project.lower() in namespace.lower():
         return name
     if name == "include":
         return name if isinstance(value, list) and all(str(v).endswith((".yaml", ".yml")) for v in value) else None

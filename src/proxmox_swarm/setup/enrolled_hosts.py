@@ -14,11 +14,12 @@ from proxmox_swarm.host.target import Target
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.import_settings import cluster_settings
 from proxmox_swarm.project.inventory import read_inventory
+from proxmox_swarm.runner.declared import require_in_file
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.checks.ssh_key import host_key
 from proxmox_swarm.settings.checks.values import label_name
 from proxmox_swarm.settings.role_labels import CAN_BECOME_MANAGER
-from proxmox_swarm.setup.host_stack import Say, add_hosts
+from proxmox_swarm.setup.host_stack import IN_PROGRAM, Say, add_hosts
 from proxmox_swarm.setup.hosts import Address, Confirm, ScannedKey, node_entries
 from proxmox_swarm.setup.new_stack import has_own_settings
 from proxmox_swarm.swarm.membership.enrolled import LABEL_HOST_KEY, LABEL_MANAGER, LABEL_WAY
@@ -37,12 +38,13 @@ class Choice:
 
 def adopt_hosts(stack: str, choice: Choice, confirm: Confirm, say: Say) -> None:
     """Adopt hosts that enrolled in the stack's own swarm. Raises CommandError, OperationError."""
+    enter_stack(stack)
+    require_in_file(Path.cwd(), stack, IN_PROGRAM)
     if not _has_settings(stack):
         raise CommandError(
             f"stack {stack} has no settings in this project. To create a stack for an existing "
             "swarm, add --manager USER@ADDRESS"
         )
-    enter_stack(stack)
     nodes = read_inventory(stack, Path.cwd())
     found = read_swarm(nodes.swarm.manager(nodes.swarm.deadline(READ_TIMEOUT)).target)
     addresses = {node.address for node in nodes.settings.nodes.values()}
@@ -61,6 +63,7 @@ def adopt_hosts(stack: str, choice: Choice, confirm: Confirm, say: Say) -> None:
 def adopt_swarm(stack: str, manager: Address, choice: Choice, confirm: Confirm, say: Say) -> None:
     """Create a stack for the swarm of ``manager``, with all its members. Raises CommandError, OperationError."""
     enter_stack(stack)
+    require_in_file(Path.cwd(), stack, IN_PROGRAM)
     ((name, entry),) = node_entries([manager], None, confirm).entries.items()
     found = read_swarm(Target(name, manager.host, entry["user"], entry["hostKey"], manager.port))
     if _has_settings(stack) and read_settings(Path.cwd(), stack).cluster.adopt != found.cluster_id:

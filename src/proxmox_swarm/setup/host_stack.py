@@ -12,12 +12,14 @@ from pathlib import Path
 from proxmox_swarm.common import default_stack, hints, manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.finding import Finding, warnings_in
+from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.runner import project_file
 from proxmox_swarm.runner.backend import create_stack, has_backend, make_backend, require_backend_of_existing
+from proxmox_swarm.runner.declared import is_in_program, require_in_file
 from proxmox_swarm.runner.environment import save_variables, use_tools
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
+from proxmox_swarm.runner.stack_settings import file_errors, project_name, read_settings
 from proxmox_swarm.settings import edit, stackfile
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.setup.address_pool import free_pool
@@ -25,6 +27,7 @@ from proxmox_swarm.setup.hosts import Address, Confirm, Proposal, admit, node_en
 from proxmox_swarm.setup.new_stack import closing_lines, example_stacks, own_settings, require_replaceable
 
 Say = Callable[[str], None]
+IN_PROGRAM = "Add the hosts to the cluster in the Pulumi program (`hosts add --print` shows their settings)"
 #: Docker's default address pool for overlay networks.
 _DEFAULT_POOL = IPv4Network("10.0.0.0/8")
 
@@ -32,7 +35,7 @@ _DEFAULT_POOL = IPv4Network("10.0.0.0/8")
 def proposed_text(stack: str, addresses: Sequence[Address], confirm: Confirm, say: Say) -> str:
     """Return the settings for the hosts, to paste under ``config``, without changing anything. Raises CommandError."""
     enter_stack(stack)
-    settings = own_settings(stack)
+    settings = None if is_in_program(Path.cwd(), stack) else own_settings(stack)
     proposal = node_entries(addresses, settings, confirm)
     _report(proposal, _examine(stack, proposal, settings), say)
     return "\n".join(_node_lines(proposal)) if proposal.entries else ""
@@ -56,12 +59,13 @@ def add_hosts(
     if not (project / "Pulumi.yaml").exists():
         raise CommandError(f"there is no Pulumi.yaml in {project}. Run `proxmox-swarm new` first, or add --print")
     enter_stack(stack)
+    require_in_file(project, stack, IN_PROGRAM)
     settings = own_settings(stack)
     if settings is None:
         _require_unused(stack, say)
     else:
         with file_errors(file):
-            edit.require_own_sections(stackfile.read(file, PROJECT), [("nodes",)])
+            edit.require_own_sections(stackfile.read(file, project_name(project)), [("nodes",)])
     proposal = node_entries(addresses, settings, confirm)
     _report(proposal, _examine(stack, proposal, settings, swarm_id), say)
     if proposal.entries or proposal.new_keys:
@@ -127,7 +131,9 @@ def _examine(stack: str, proposal: Proposal, settings: Settings | None, swarm_id
 
     Without ``swarm_id``, a host may be in any swarm, because the user can set ``cluster.adopt`` only afterwards.
     """
-    daemon, marker = (settings.docker.daemon, settings.marker) if settings else ({}, f"{PROJECT}-{stack}".lower())
+    daemon, marker = (
+        (settings.docker.daemon, settings.marker) if settings else ({}, marker_of(project_name(Path.cwd()), stack))
+    )
     return [*admit(proposal, daemon, [swarm_id] if swarm_id else None, marker), *_warnings(proposal, settings)]
 
 
@@ -149,7 +155,10 @@ def _warnings(proposal: Proposal, settings: Settings | None) -> Iterator[Finding
 
 def _node_lines(proposal: Proposal) -> list[str]:
     entries = proposal.entries.items()
-    return ["  swarm:nodes:", *(f"    {edit.flow(name)}: {edit.flow(entry)}" for name, entry in entries)]
+    return [
+        f"  {project_name(Path.cwd())}:nodes:",
+        *(f"    {edit.flow(name)}: {edit.flow(entry)}" for name, entry in entries),
+    ]
 
 
 def _new_text(proposal: Proposal, cluster: Mapping[str, object] | None) -> str:
@@ -157,21 +166,21 @@ def _new_text(proposal: Proposal, cluster: Mapping[str, object] | None) -> str:
     head = f"# Created by `proxmox-swarm {command}`. You can edit this file. Reference: {manual.page('settings')}"
     # An existing swarm already has an address pool, and gets no example stack.
     closing = (
-        closing_lines(str(_DEFAULT_POOL), [])
+        closing_lines(project_name(Path.cwd()), str(_DEFAULT_POOL), [])
         if cluster
-        else closing_lines(free_pool(proposal.networks), example_stacks())
+        else closing_lines(project_name(Path.cwd()), free_pool(proposal.networks), example_stacks())
     )
     text = "\n".join([head, "config:", *_node_lines(proposal), *closing])
     for key, value in (cluster or {}).items():
-        text = edit.with_setting(text, PROJECT, ("cluster", key), value)
+        text = edit.with_setting(text, project_name(Path.cwd()), ("cluster", key), value)
     return text
 
 
 def _with_nodes(text: str, proposal: Proposal) -> str:
     for name, entry in proposal.entries.items():
-        text = edit.with_setting(text, PROJECT, ("nodes", name), entry)
+        text = edit.with_setting(text, project_name(Path.cwd()), ("nodes", name), entry)
     for name, key in proposal.new_keys.items():
-        text = edit.with_setting(text, PROJECT, ("nodes", name, "hostKey"), key)
+        text = edit.with_setting(text, project_name(Path.cwd()), ("nodes", name, "hostKey"), key)
     return text
 
 

@@ -50,15 +50,15 @@ def example_stacks() -> list[str]:
     return ["web"] if Path("stacks/web/compose.yaml").exists() else []
 
 
-def closing_lines(address_pool: str, stacks: Sequence[str]) -> list[str]:
+def closing_lines(project: str, address_pool: str, stacks: Sequence[str]) -> list[str]:
     """Return the lines of the ``guards``, ``cluster`` and ``stacks`` sections, which end a new stack file."""
     return [
-        "  swarm:guards:",
+        f"  {project}:guards:",
         "    volumeLoss: false # a rebuild that deletes a service's volume requires `up --allow-data-loss NODE`",
-        "  swarm:cluster:",
+        f"  {project}:cluster:",
         f"    addressPool: {address_pool} # for overlay networks; must not overlap a LAN; fixed after the first `up`",
         "    keepOldVersions: 1 # old versions to keep of each secret and config, for `stacks rollback`",
-        f"  swarm:stacks:{'' if stacks else ' {}'} # Docker stacks to deploy; see `proxmox-swarm stacks add` and "
+        f"  {project}:stacks:{'' if stacks else ' {}'} # Docker stacks to deploy; see `proxmox-swarm stacks add` and "
         + manual.page("stacks"),
         *(f"    {edit.flow(name)}: {{readAs: compose}}" for name in stacks),
         "",

@@ -50,6 +50,7 @@ def _prefix(survey: Survey, counts: Mapping[str, int]) -> str:
 def settings_text(
     survey: Survey, places: Sequence[Place], chosen: Layout, network: Network, image: Mapping[str, Any], key: str,
     workers: int, memory: int, endpoints: Sequence[str], stacks: Sequence[str] = (), mirror: str | None = None,
+    *, project: str,
 ) -> str:  # fmt: skip
     """Return the text of the stack file. PyYAML formats the values, because host and storage names are untrusted.
 
@@ -84,32 +85,32 @@ def settings_text(
         pools[f"{prefix}worker"] = {**worker, "hosts": [place.host.name for place in worker_hosts(chosen)]}
     pool = _address_pool(survey, network)
     dns = {"dns": {"servers": list(network.name_servers)}}
-    own_dns = [f"  swarm:os: {_flow(dns)} # replaces the hosts' name servers"] if network.name_servers else []
+    own_dns = [f"  {project}:os: {_flow(dns)} # replaces the hosts' name servers"] if network.name_servers else []
     daemon = {"insecure-registries": [mirror], "registry-mirrors": [f"http://{mirror}"]}
-    docker = ["  swarm:docker:", f"    daemon: {_flow(daemon)}"] if mirror else []
+    docker = [f"  {project}:docker:", f"    daemon: {_flow(daemon)}"] if mirror else []
     addresses = f"{network.address(0)} to {network.address(managers + workers - 1)}"
     return "\n".join(
         [
             f"# Created by `proxmox-swarm setup`. You can edit this file. Reference: {manual.page('settings')}",
             "config:",
-            "  swarm:proxmox:",
+            f"  {project}:proxmox:",
             f"    endpoints: {_flow(list(endpoints))}",
             "    hosts:",
             *(f"      {_flow(name)}: {_flow(keys)}" for name, keys in hosts.items()),
             f"    image: {_flow(image)}",
             f"    macSeed: x{secrets.token_hex(4)} # makes the MAC addresses unique; a change rebuilds the nodes",
-            f"  swarm:networks: # the nodes use {addresses}; keep these addresses out of your DHCP range",
+            f"  {project}:networks: # the nodes use {addresses}; keep these addresses out of your DHCP range",
             f"    main: {_flow(net)}",
-            f"  swarm:pools: # nodes {prefix}manager-1, …; `id` (VM ID) and `ip` (last octet) count up from the first "
+            f"  {project}:pools: # nodes {prefix}manager-1, …; `id` (VM ID) and `ip` (last octet) count up from the first "
             "node",
             "    # `data` is a disk (GiB) that keeps Docker's volumes and /var/lib/data when a node is rebuilt; it can grow",
             *(f"    {name}: {_flow(keys)}" for name, keys in pools.items()),
             *own_dns,
             *docker,
-            "  swarm:access:",
+            f"  {project}:access:",
             f"    user: {_USER} # the account on every node; fixed after the first `up`",
             f"    keys: {_flow([key])}",
-            *closing_lines(pool, stacks),
+            *closing_lines(project, pool, stacks),
         ]
     )
 

@@ -22,6 +22,7 @@ from proxmox_swarm.proxmox.grants import USER, Change, changes, new_token
 from proxmox_swarm.proxmox.shell import Shell
 from proxmox_swarm.proxmox.survey import Survey, survey_cluster
 from proxmox_swarm.runner.backend import create_stack, data_home, has_backend, make_backend, require_backend_of_existing
+from proxmox_swarm.runner.declared import require_in_file
 from proxmox_swarm.runner.environment import (
     environment_file,
     has_proxmox_credentials,
@@ -30,7 +31,7 @@ from proxmox_swarm.runner.environment import (
     use_environment,
 )
 from proxmox_swarm.runner.project_file import has_only_hosts
-from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.stack_settings import project_name, read_settings
 from proxmox_swarm.settings import SettingsError, load
 from proxmox_swarm.setup import (
     cloud_image,
@@ -54,6 +55,7 @@ def set_up(stack: str, answers: Path | None, *, print_only: bool) -> None:
             f"the lab needs no setup: run `{hints.for_lab('up')}`. For your own Proxmox VE, run `proxmox-swarm setup "
             "--stack prod`"
         )
+    require_in_file(Path.cwd(), stack, f"Create an API token as {manual.page('install')} describes")
     if not print_only:
         require_backend_of_existing(stack, Path.cwd())
     given = Answers(answers)
@@ -206,7 +208,18 @@ def _propose(
     net = network.ask(found, [place.host for place in places], given, managers + workers, shell)
     mirror = LAB_REGISTRY if hints.in_lab() else None
     text = proposal.settings_text(
-        found, places, chosen, net, image, public_key, workers, memory, usable, example_stacks(), mirror
+        found,
+        places,
+        chosen,
+        net,
+        image,
+        public_key,
+        workers,
+        memory,
+        usable,
+        example_stacks(),
+        mirror,
+        project=project_name(Path.cwd()),
     )
     say(f"\n{text}")
     if managers < 3:
@@ -231,9 +244,9 @@ def _propose(
 
 def _require_valid(text: str, file: Path) -> None:
     """Raise CommandError if the answers produce invalid settings, before anything is written."""
-    config = {key.removeprefix("swarm:"): value for key, value in yaml.safe_load(text)["config"].items()}
+    config = {key.partition(":")[2]: value for key, value in yaml.safe_load(text)["config"].items()}
     try:
-        load(config, project="swarm", stack=file.suffixes[0].removeprefix("."), base=file.parent)
+        load(config, project=project_name(Path.cwd()), stack=file.stem.removeprefix("Pulumi."), base=file.parent)
     except SettingsError as error:
         raise CommandError(
             "these answers produce invalid settings. Nothing was written or changed", str(error)

@@ -18,10 +18,11 @@ from proxmox_swarm.compose.compose import StackSpec, services_of
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state.model import State
 from proxmox_swarm.state.resource import Resource
-from proxmox_swarm.state.urn import Kind, Urn
+from proxmox_swarm.state.urn import DYNAMIC, Kind, Urn
 
 _OF_THE_SWARM = (Kind.CLUSTER, Kind.AUTOLOCK, Kind.MEMBER, Kind.GLUSTER_VOLUME)
 _SHARED = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG)
+_PARTS_OF_THE_CLUSTER = (Kind.VIRTUAL_MACHINE, Kind.MANAGER_QUORUM, Kind.WORKER_POOL)
 
 
 class Kept(NamedTuple):
@@ -78,13 +79,11 @@ class DeployScope:
         dependents = _dependents(targets, recorded)
         needed = {urn for urn, r in recorded.items() if _is_referenced(r, specs.values())}
         # A user's own resources are registered in parallel, so what they need must come first; see planning/kept.py.
-        added = (r for urn, r in recorded.items() if not (r.in_cluster or urn.within(Kind.WORKLOADS)))
-        needed |= {
-            urn for r in added for urn in r.dependencies if recorded[urn].in_cluster and recorded[urn].is_dynamic
-        }
+        theirs = {needs for urn, r in recorded.items() if not _is_ours(urn) for needs in r.dependencies}
+        needed |= {urn for urn in theirs if _is_ours(urn) and recorded[urn].in_cluster and recorded[urn].is_dynamic}
         needed -= targets | dependents
         for urn in needed | dependents:
-            while (urn := recorded[urn].parent) in recorded and urn.type != Kind.ROOT:
+            while (urn := recorded[urn].parent) in recorded and _is_ours(urn):
                 needed |= {urn} - dependents - {top}
 
         def kept(urns: set[Urn]) -> list[Kept]:
@@ -163,7 +162,20 @@ def _dependents(targets: set[Urn], recorded: Mapping[Urn, Resource]) -> set[Urn]
     for urn, resource in recorded.items():
         if found & {resource.parent, *resource.dependencies}:
             found.add(urn)
-    return {urn for urn in found - targets if urn.within(Kind.SWARM_CLUSTER) or urn.within(Kind.WORKLOADS)}
+    return {urn for urn in found - targets if _is_ours(urn)}
+
+
+def _is_ours(urn: Urn) -> bool:
+    """Return whether ``SwarmCluster`` registers a resource in `up`. The user's program registers all others in `deploy` too.
+
+    Those include the cluster's parent, and a component or resource that has the cluster as its parent.
+    """
+    if Kind.WORKLOADS in urn.types or urn.type == Kind.SWARM_CLUSTER:
+        return True
+    if not urn.within(Kind.SWARM_CLUSTER):
+        return False
+    child = urn.types[urn.types.index(Kind.SWARM_CLUSTER) + 1]
+    return child in _PARTS_OF_THE_CLUSTER or child.startswith(DYNAMIC)
 
 
 def _is_referenced(resource: Resource, specs: Collection[StackSpec]) -> bool:

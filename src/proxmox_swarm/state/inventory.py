@@ -206,7 +206,7 @@ class Inventory:
         if any(other.data_path_address(network) for other in self.settings.nodes.values()):
             raise CommandError(
                 f"{target} is no longer declared at that address, so its address for overlay traffic is unknown. "
-                f"Nothing was changed. Restore the node's entry in Pulumi.{self.stack}.yaml, then try again"
+                f"Nothing was changed. Restore the node's entry in {self.settings.source}, then try again"
             )
         return ""
 

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target, known_hosts_name
+from proxmox_swarm.settings.record import OUTPUT, Record
 from proxmox_swarm.state.machines import (
     OnNode,
     RecordedClaim,
@@ -274,6 +275,17 @@ class State:
     def workloads(self) -> Json:
         """The outputs of the ``Workloads`` component, which has the Docker stacks of the settings."""
         return next((component.outputs for component in self.named(Kind.WORKLOADS).values()), {})
+
+    @property
+    def protected_by_option(self) -> bool:
+        """Whether the program gave the cluster the resource option ``protect``. Known only in an exported state."""
+        return any(cluster.protected for cluster in self.named(Kind.SWARM_CLUSTER).values())
+
+    @property
+    def settings(self) -> Record | None:
+        """The settings of the last `up`, or None if it failed early or was made by a version that recorded none."""
+        found = (cluster.outputs.get(OUTPUT) for cluster in self.named(Kind.SWARM_CLUSTER).values())
+        return next((Record.read(text) for text in found if isinstance(text, str)), None)
 
     def copy(self) -> State:
         """Return a state that can be edited independently."""

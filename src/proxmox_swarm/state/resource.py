@@ -169,8 +169,10 @@ class Resource:
         if node := self._declared.get("node"):
             return str(node)
         parent = self.parent
-        is_nested = len(parent.types) > 1  # A top-level VM component is a user's own.
-        return parent.name if parent.type == Kind.VIRTUAL_MACHINE and is_nested else None
+        is_node = parent.type == Kind.VIRTUAL_MACHINE and parent.child_of(
+            Kind.SWARM_CLUSTER
+        )  # Others are a user's own.
+        return parent.name if is_node else None
 
     @property
     def host(self) -> str | None:

@@ -123,8 +123,8 @@ class Urn(str):
 
 
 def pattern_within(component: Kind, name: str) -> str:
-    """Return the URN pattern for the resources with this name anywhere below a top-level component."""
-    return f"**::{component}$**::{name}"
+    """Return the URN pattern for the resources with this name anywhere below a component, which may have a parent."""
+    return f"**{component}$**::{name}"
 
 
 def pattern_of(kind: Kind, name: str) -> str:

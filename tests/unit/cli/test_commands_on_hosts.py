@@ -61,7 +61,7 @@ def test_the_next_step_for_an_unreachable_host_is_status_and_not_up(status):
 
 
 def test_start_refuses_a_host_without_asking_proxmox(monkeypatch):
-    monkeypatch.setattr(start, "read_settings", lambda *_: SETTINGS)
+    monkeypatch.setattr(start, "last_settings", lambda *_: replace(SETTINGS, from_file=True))
     monkeypatch.setattr(start.machines, "start", lambda *_: pytest.fail("asked Proxmox VE"))
     with golden.raises(CommandError, "ida"):
         start.start("robots", Path(), ["ida"], print)
@@ -69,7 +69,7 @@ def test_start_refuses_a_host_without_asking_proxmox(monkeypatch):
 
 @pytest.mark.parametrize("name", ["ida", "pve01"])
 def test_forget_host_says_how_to_remove_a_host(monkeypatch, name):
-    monkeypatch.setattr(forget_host, "read_settings", lambda *_: SETTINGS)
+    monkeypatch.setattr(forget_host, "last_settings", lambda *_: replace(SETTINGS, from_file=True))
     monkeypatch.setattr(forget_host.killed_run, "release_lock", lambda _: None)
     with golden.raises(CommandError, name, "Pulumi.robots.yaml"):
         forget_host.forget_host(SimpleNamespace(project=Path(), name="robots", state=State), name, print, bool)

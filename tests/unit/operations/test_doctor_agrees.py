@@ -33,7 +33,7 @@ def stack(monkeypatch):
     )
 
     def refusals(settings):
-        monkeypatch.setattr(doctor, "read_settings", lambda *_: settings)
+        monkeypatch.setattr(doctor, "current_settings", lambda *_: settings)
         return refusals_in(doctor.findings("lab", Path()))
 
     return SimpleNamespace(state=state, visited=visited, refusals=refusals)

@@ -81,7 +81,7 @@ def test_imported_settings_describe_the_inspected_node() -> None:
 
 def test_the_printed_settings_are_valid_and_match_the_vm() -> None:
     found = import_node(inspected())
-    written = yaml.safe_load("\n".join(lines(SWARM, [found], [{}], DRAFT.networks)))
+    written = yaml.safe_load("\n".join(lines(SWARM, [found], [{}], DRAFT.networks, "swarm")))
     settings = resolve({**SETTINGS, "nodes": written["swarm:nodes"]}, project="swarm", stack="prod")
     node = settings.nodes["app-1"]
     assert node.adopted and node.address == NODE.address
@@ -142,9 +142,13 @@ def test_problems_that_need_manual_action_are_reported_as_notes(one: InspectedNo
 
 def test_nodes_are_sorted_naturally_and_only_non_default_swarm_settings_are_printed() -> None:
     found = [ImportedNode(name, {"id": 1}, None, ()) for name in ("app-10", "app-2")]
-    assert lines(SWARM, found, [], DRAFT.networks) == ["  swarm:nodes:", "    app-2: {id: 1}", "    app-10: {id: 1}"]
+    assert lines(SWARM, found, [], DRAFT.networks, "swarm") == [
+        "  swarm:nodes:",
+        "    app-2: {id: 1}",
+        "    app-10: {id: 1}",
+    ]
     other = replace(SWARM, address_pool=("10.201.0.0/16",), subnet_size=26, data_path_port=4790, autolock=True)
-    assert lines(other, [], [], DRAFT.networks)[1:] == [
+    assert lines(other, [], [], DRAFT.networks, "swarm")[1:] == [
         "  swarm:cluster: {addressPool: [10.201.0.0/16], subnetSize: 26, dataPathPort: 4790, autolock: true}"
     ]
 
@@ -159,4 +163,4 @@ def test_only_supported_daemon_json_options_common_to_all_nodes_are_declared() -
 
 def test_an_overlapping_address_pool_is_explicitly_allowed() -> None:
     other = replace(SWARM, address_pool=("192.168.0.0/16",))
-    golden.check(lines(other, [], [], DRAFT.networks), "{overlappingAddressPool: true}")
+    golden.check(lines(other, [], [], DRAFT.networks, "swarm"), "{overlappingAddressPool: true}")

@@ -340,7 +340,7 @@ def test_up_names_the_docker_context_once_and_a_next_step_only_for_a_problem(clu
 
 
 def test_an_empty_lab_suggests_the_real_stack_instead_of_up(cluster, monkeypatch, tmp_path):
-    monkeypatch.setattr(inventory, "_read_state", lambda *_: None)
+    monkeypatch.setattr(inventory, "_read_state", lambda *_: State())
     monkeypatch.setattr("proxmox_swarm.common.default_stack.real", lambda: ["prod"])
     with pytest.raises(CommandError) as refused:
         declaration.read_declaration("lab", tmp_path)

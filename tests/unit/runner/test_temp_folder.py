@@ -17,7 +17,7 @@ import os
 from pathlib import Path
 from proxmox_swarm.runner.operations import apply, up
 with up.lock_stack(up.Stack("prod", Path.cwd(), os.environ), print) as run:
-    apply._pulumi_up(run, apply.Progress(up.read_settings(Path.cwd(), "prod"), print), up.Exclusions(), [])
+    apply._pulumi_up(run, apply.Progress(up.current_settings(run.stack), print), up.Exclusions(), [])
 """
 
 

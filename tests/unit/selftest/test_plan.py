@@ -86,7 +86,7 @@ def test_a_network_without_a_free_address_is_refused(project) -> None:
 
 def test_an_encrypted_value_is_not_passed_on_as_text(project) -> None:
     change(project, docker={"daemon": {"proxies": {"http-proxy": {"secure": "v1:abc"}}}})
-    with pytest.raises(CommandError, match="swarm:docker"):
+    with pytest.raises(CommandError, match="value in docker"):
         planned(project)
 
 

@@ -16,6 +16,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.context import prepare_pulumi
 from proxmox_swarm.runner import shell
 from proxmox_swarm.runner.backend import has_state
+from proxmox_swarm.runner.declared import is_in_program
 
 app = typer.Typer()
 
@@ -54,11 +55,12 @@ def _is_terminal() -> bool:
 
 def _for_stack(name: str) -> list[str]:
     before = dict(os.environ)
-    if not Path(f"Pulumi.{name}.yaml").exists():
+    if not (Path(f"Pulumi.{name}.yaml").exists() or is_in_program(Path.cwd(), name)):
         raise CommandError(f"there is no Pulumi.{name}.yaml in {Path.cwd()}. Run this in the project's folder")
     stack = prepare_pulumi(name, say_stderr)
     if not has_state(stack):
-        raise CommandError(f"stack {name} has no state yet. Run `{hints.command(name, 'setup')}` first")
+        first = hints.up(name) if is_in_program(Path.cwd(), name) else hints.command(name, "setup")
+        raise CommandError(f"stack {name} has no state yet. Run `{first}` first")
     replaced = {"PATH": stack.environment["PATH"], "PULUMI_STACK": name}
     return shell.exports({**REFRESH, **stack.environment}, before, replaced)
 

@@ -263,4 +263,4 @@ class _Commands:
         identity = node.entry.id if node.entry is not None else problem.subject
         raft = node.entry is not None and node.entry.reachability
         command = f"docker node demote {identity}" if raft else f"docker node rm --force {identity}"
-        return f"{self.on_node(self._manager(), command)}    or declare it in Pulumi.{self.stack}.yaml"
+        return f"{self.on_node(self._manager(), command)}    or declare it in the settings"

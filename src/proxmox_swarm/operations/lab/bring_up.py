@@ -8,13 +8,14 @@ from contextlib import nullcontext
 from pathlib import Path
 
 from proxmox_swarm import toolchain
-from proxmox_swarm.common import manual
+from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.hints import LAB
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.lab import Lab, image, prerequisites
 from proxmox_swarm.lab.pve.schema import data as schema_data
 from proxmox_swarm.operations.lab.images import fill_registry
+from proxmox_swarm.runner.settings_source import is_in_program
 
 
 def prepare(say: Callable[[str], None]) -> None:
@@ -56,6 +57,11 @@ def bring_up(
     file = lab.stack_file(project) if stack == LAB else None
     if file:
         say(f"settings  {file.name} replaces Pulumi.{LAB}.yaml, because the lab uses real VMs")
-    with BOARD.phase("images", "filling the lab's registry", minor=True):
-        fill_registry(lab, stack, project, say, file)
+    if is_in_program(project, stack):
+        say(
+            f"images    add the images of your Docker stacks to the lab's registry: `{hints.lab_program()} images IMAGE`"
+        )
+    else:
+        with BOARD.phase("images", "filling the lab's registry", minor=True):
+            fill_registry(lab, stack, project, say, file)
     lab.enter()

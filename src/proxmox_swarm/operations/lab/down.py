@@ -9,11 +9,12 @@ from typing import Any
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.hints import LAB
+from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.operations.lab.enter import run_inside
+from proxmox_swarm.runner.stack_settings import project_name
 
-MARKER = f"swarm-{LAB}"
 #: The return codes of a command after Ctrl-C and after SIGTERM.
 INTERRUPTED = (128 + signal.SIGINT, -signal.SIGTERM)
 
@@ -31,16 +32,17 @@ def down(lab: Lab, stack: str, project: Path, say: Callable[[str], None]) -> Non
     with BOARD.phase("lab", "starting the lab", minor=True):
         lab.up(say)  # `destroy` needs the lab's API; this does nothing if the lab is running
     machines = lab.status()["machines"]
-    others = sorted({tag for machine in machines for tag in _markers(machine)} - {MARKER})
+    prefix = marker_of(project_name(project), "")
+    others = sorted({tag for machine in machines for tag in _markers(machine, prefix)} - {prefix + LAB})
     if others:
         raise CommandError(
             f"other stacks still have VMs in the lab: {', '.join(others)}. Destroy those stacks first: "
-            f"`lab exec -- proxmox-swarm destroy --stack {others[0].removeprefix('swarm-')}`"
+            f"`lab exec -- proxmox-swarm destroy --stack {others[0].removeprefix(prefix)}`"
         )
-    unmanaged = [f"{machine['vmid']} '{machine['name']}'" for machine in machines if not _markers(machine)]
+    unmanaged = [f"{machine['vmid']} '{machine['name']}'" for machine in machines if not _markers(machine, prefix)]
     if unmanaged:
         raise CommandError(
-            f"the lab has VMs that belong to no stack: {', '.join(unmanaged)}. Remove them first, or run "
+            f"the lab has VMs that belong to no stack of this project: {', '.join(unmanaged)}. Remove them first, or run "
             "`lab down --purge`, which deletes the lab and everything in it"
         )
     with BOARD.paused():  # `destroy` shows its own steps
@@ -54,5 +56,5 @@ def down(lab: Lab, stack: str, project: Path, say: Callable[[str], None]) -> Non
     say("lab       down; nothing is left running or mounted")
 
 
-def _markers(machine: dict[str, Any]) -> list[str]:
-    return [tag for tag in (machine["tags"] or "").split(";") if tag.startswith("swarm-")]
+def _markers(machine: dict[str, Any], prefix: str) -> list[str]:
+    return [tag for tag in (machine["tags"] or "").split(";") if tag.startswith(prefix)]

@@ -10,12 +10,12 @@ from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import machines
-from proxmox_swarm.runner.stack_settings import read_settings
+from proxmox_swarm.runner.declared import last_settings
 
 
 def start(stack: str, project: Path, names: Sequence[str], say: Callable[[str], None]) -> None:
     """Start the VMs of the named nodes, unless they are running. Raises CommandError, ProxmoxError."""
-    settings = read_settings(project, stack)
+    settings = last_settings(project, stack)
     unknown = [name for name in names if name not in settings.nodes]
     if unknown:
         known = ", ".join(settings.nodes)

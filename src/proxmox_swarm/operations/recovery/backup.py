@@ -26,11 +26,11 @@ from proxmox_swarm.operations.recovery.passphrase import (
 from proxmox_swarm.project import saved_files
 from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner import sessions
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.environment import environment_file, open_stack, use_environment
 from proxmox_swarm.runner.lock import locked_error
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings, schema
 from proxmox_swarm.state import State
 from proxmox_swarm.state.inventory import Inventory
@@ -60,7 +60,7 @@ def take_backup(
     """Write a backup to ``to``, else to the declared folder or the current folder. Raises CommandError, OperationError."""
     if to is not None and to.exists():
         raise CommandError(f"{to} already exists, and backups are never overwritten. Choose another file")
-    settings = read_settings(project, stack)
+    settings = last_settings(project, stack)
     declared = require_schedule(settings) if scheduled else settings.cluster.backup
     folder = backup_folder(project, declared) if declared else None
     passphrase = backup_passphrase(os.environ)
@@ -187,8 +187,8 @@ def require_schedule(settings: Settings) -> schema.Backup:
     """Return the declared backup schedule. Raises CommandError if there is none."""
     if settings.cluster.backup is None:
         raise CommandError(
-            f"stack {settings.stack} declares no backups. In Pulumi.{settings.stack}.yaml, add "
-            "`backup: {folder: /mnt/nas/swarm}` under swarm:cluster, with your own folder"
+            f"stack {settings.stack} declares no backups. In {settings.source}, add "
+            "`backup: {folder: /mnt/nas/swarm}` under `cluster`, with your own folder"
         )
     return settings.cluster.backup
 

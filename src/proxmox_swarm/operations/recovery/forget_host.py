@@ -18,10 +18,10 @@ from proxmox_swarm.proxmox.api.client import Client, open_client
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, OFFLINE, locate_vms
 from proxmox_swarm.proxmox.ownership import responding_addresses
 from proxmox_swarm.runner import killed_run
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.run import Say, state_home
 from proxmox_swarm.runner.scope.lost_host import Lost, forget, resources_on
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.state.swarm import RecordedMember
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -37,7 +37,7 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
     are removed first, while the swarm has a quorum: adding a manager first would require a majority that does not exist.
     It is safe to run this again after an interruption. Raises CommandError, ProxmoxError, OperationError.
     """
-    settings = read_settings(stack.project, stack.name)
+    settings = last_settings(stack.project, stack.name)
     killed_run.release_lock(stack)
     state = stack.state()
     lost = resources_on(state, host)
@@ -45,7 +45,7 @@ def forget_host(stack: Stack, host: str, say: Say, confirm: Callable[[str], bool
         if host not in settings.proxmox.hosts and (host in settings.hosts or not settings.proxmox.hosts):
             raise CommandError(
                 f"{host} is not a Proxmox VE host of stack {stack.name}. To remove an existing host that is lost, delete "
-                f"it from `nodes` in Pulumi.{stack.name}.yaml and run `{hints.up(stack.name)}`"
+                f"it from `nodes` in {settings.source} and run `{hints.up(stack.name)}`"
             )
         if host not in settings.proxmox.hosts:
             raise CommandError(
@@ -168,7 +168,7 @@ def _print_next_step(settings: Settings, stack: Stack, host: str, lost: Lost, sa
     still_declared = [name for name in lost.nodes if name in settings.vms and settings.vms[name].host == host]
     if still_declared:
         say(
-            f"next: in Pulumi.{stack.name}.yaml, move {', '.join(still_declared)} to another host, or delete the nodes "
+            f"next: in {settings.source}, move {', '.join(still_declared)} to another host, or delete the nodes "
             f"that you no longer need; then run `{up}`"
         )
     else:

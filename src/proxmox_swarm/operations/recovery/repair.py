@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.run import Say, lock_stack, refresh_state, say_excluded
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 
 
 def repair(stack: Stack, say: Say, *, cancelled: bool) -> None:
@@ -22,7 +22,7 @@ def repair(stack: Stack, say: Say, *, cancelled: bool) -> None:
     """
     if stack.name == hints.LAB:
         raise CommandError(f"the lab needs no `repair`: `{hints.up(stack.name)}` cleans up automatically")
-    settings = read_settings(stack.project, stack.name)
+    settings = last_settings(stack.project, stack.name)
     with lock_stack(stack, say, cancelled=cancelled) as run:
         if run is None:
             raise CommandError(f"there is no stack {stack.name} in {stack.backend()}: check PULUMI_BACKEND_URL")

@@ -15,11 +15,11 @@ from proxmox_swarm.proxmox.data_disk import PAGE, ActualDisk, Condition
 from proxmox_swarm.proxmox.ownership import Marker
 from proxmox_swarm.proxmox.restored_vm import RestoredVm
 from proxmox_swarm.runner import engine, machines
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack, refresh_state
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import DataDisk, Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
@@ -35,7 +35,7 @@ def repair_nodes(
 
     It is safe to run this again after an interruption. Raises CommandError, ProxmoxError, OperationError.
     """
-    settings = read_settings(stack.project, stack.name)
+    settings = last_settings(stack.project, stack.name)
     with lock_stack(stack, say, cancelled=cancelled) as run:
         if run is None:
             raise CommandError(hints.not_up_yet(stack.name))

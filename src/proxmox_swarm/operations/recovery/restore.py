@@ -17,6 +17,7 @@ from proxmox_swarm.operations.recovery.recover import Ask, Choices, restore_swar
 from proxmox_swarm.project import saved_files
 from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.backend import PASSPHRASE, data_home, has_backend
+from proxmox_swarm.runner.declared import is_in_program
 from proxmox_swarm.runner.environment import environment_file, pulumi_home, use_tools
 from proxmox_swarm.runner.run import Say, lock_stack, state_home
 from proxmox_swarm.runner.stack import Stack
@@ -98,7 +99,7 @@ def _restore_project(name: str, project: Path, saved: Contents, choices: Choices
     if cluster_id and not choices.overwrite_state:
         restoring.check(saved.manifest, cluster_id, saved.manifest.node)
     # In a project that is in use, a missing file was deleted on purpose.
-    in_use = cluster_id is not None and (project / f"Pulumi.{name}.yaml").exists()
+    in_use = cluster_id is not None and ((project / f"Pulumi.{name}.yaml").exists() or is_in_program(project, name))
     to_restore = found.missing | found.different if choices.overwrite_settings else {} if in_use else found.missing
     try:
         saved_files.put(project, to_restore, replaced_folder)

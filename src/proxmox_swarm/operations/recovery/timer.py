@@ -21,9 +21,9 @@ from proxmox_swarm.notices.receivers import KINDS
 from proxmox_swarm.operations.recovery import timer_files
 from proxmox_swarm.operations.recovery.backup import backup_folder, no_passphrase_error, require_schedule
 from proxmox_swarm.operations.recovery.passphrase import FILE_VARIABLE, backup_passphrase
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.environment import environment_file, use_environment
 from proxmox_swarm.runner.run import Say, state_home
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import schema
 
 #: Folder variables that the timer copies from the shell. Secrets come only from the stack's environment file.
@@ -69,7 +69,7 @@ def install_timer(stack: str, project: Path, scheduler: Scheduler, to: Path | No
 
     Raises CommandError.
     """
-    declared = require_schedule(read_settings(project, stack))
+    declared = require_schedule(last_settings(project, stack))
     job = _job(stack, project, declared)
     _check_environment(stack, warn)
     place = _place(scheduler, job.name)

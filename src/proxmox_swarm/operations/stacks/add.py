@@ -19,9 +19,10 @@ from proxmox_swarm.operations.secrets import set_secret
 from proxmox_swarm.project.catalog import files
 from proxmox_swarm.project.catalog.addition import Addition, Answers, addition
 from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.runner.declared import require_in_file
 from proxmox_swarm.runner.environment import use_environment
 from proxmox_swarm.runner.run import Say
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
+from proxmox_swarm.runner.stack_settings import file_errors, project_name, read_settings
 from proxmox_swarm.settings import Settings, edit, stackfile
 
 _DATA = "dataFolders"
@@ -34,6 +35,7 @@ class Invalid(CommandError):
 def add(stack: str, project: Path, names: Sequence[str], answers: Answers, say: Say) -> None:
     """Add shipped Docker stacks, or the user's own in ``stacks/NAME``. After a CommandError, nothing has changed."""
     use_environment(stack, os.environ)  # `include` may use its variables
+    require_in_file(project, stack, "Add the Docker stack to the cluster's `stacks` in the Pulumi program")
     file = project / f"Pulumi.{stack}.yaml"
     if stack == hints.LAB:
         from proxmox_swarm.operations.lab.settings import stack_file  # other stacks do not import the lab
@@ -71,9 +73,10 @@ def add(stack: str, project: Path, names: Sequence[str], answers: Answers, say: 
     _report(found, names, file, stack, say)
 
 
-def _changed(text: str, settings: Mapping[edit.Keys, object]) -> str:
+def _changed(file: Path, settings: Mapping[edit.Keys, object]) -> str:
+    text = edit.read(file)
     for path, value in settings.items():
-        text = edit.with_setting(text, PROJECT, path, value)
+        text = edit.with_setting(text, project_name(file.parent), path, value)
     return text
 
 
@@ -82,11 +85,11 @@ def _settings_with(found: Addition, file: Path, stack: str) -> Settings:
     placeholders: dict[edit.Keys, object] = {("secrets", name): {"secure": "-"} for name in found.secrets}
     with tempfile.TemporaryDirectory() as folder, file_errors(file):
         changes = {**found.settings, **placeholders}
-        edit.require_own_sections(stackfile.read(file, PROJECT), changes)
+        edit.require_own_sections(stackfile.read(file, project_name(file.parent)), changes)
         with suppress(FileNotFoundError):
             shutil.copy(file.with_name("Pulumi.yaml"), folder)
         copy = Path(folder, file.name)
-        copy.write_bytes(_changed(edit.read(file), changes).encode())
+        copy.write_bytes(_changed(file, changes).encode())
         return read_settings(file.parent, stack, copy)
 
 
@@ -120,7 +123,7 @@ def _write(found: Addition, file: Path, stack: str, say: Say) -> None:
     try:
         for name, value in found.secrets.items():
             set_secret(stack, name, value.encode(errors="surrogateescape"), say)
-        edit.write(file, _changed(edit.read(file), found.settings))
+        edit.write(file, _changed(file, found.settings))
     except BaseException as error:
         if edit.read(file) != before:
             edit.write(file, before)

@@ -17,11 +17,12 @@ from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.plan.render import as_text
 from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.runner.declared import current_settings, is_in_program, require_in_file
 from proxmox_swarm.runner.environment import use_environment
 from proxmox_swarm.runner.operations import confirmation
 from proxmox_swarm.runner.operations.deploy import deploy as run_deploy
 from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack
-from proxmox_swarm.runner.stack_settings import PROJECT, file_errors, read_settings
+from proxmox_swarm.runner.stack_settings import file_errors, project_name, read_settings
 from proxmox_swarm.settings import Settings, edit, stackfile
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.resource import Json
@@ -45,7 +46,10 @@ def deploy(
         from proxmox_swarm.operations.lab.settings import stack_file  # other stacks do not import the lab
 
         file = stack_file(project)
-    settings = read_settings(project, stack, file)
+    if env:
+        require_in_file(project, stack, f"Set {', '.join(env)} in the `env` of {name} in the Pulumi program")
+    in_program = is_in_program(project, stack)
+    settings = current_settings(prepare_run(stack, say)) if in_program else read_settings(project, stack, file)
     select_stacks([name], settings)
     env = {key: value for key, value in env.items() if settings.stacks[name].env.get(key) != value}
     _check_variables(settings, name, env)
@@ -98,10 +102,10 @@ def _save(file: Path, name: str, env: Mapping[str, str], say: Say) -> None:
     if not env:
         return
     with file_errors(file):
-        edit.require_own_sections(stackfile.read(file, PROJECT), [("stacks",)])
+        edit.require_own_sections(stackfile.read(file, project_name(file.parent)), [("stacks",)])
         text = edit.read(file)
     for key, value in env.items():
-        text = edit.with_setting(text, PROJECT, ("stacks", name, "env", key), value)
+        text = edit.with_setting(text, project_name(file.parent), ("stacks", name, "env", key), value)
     try:
         edit.write(file, text)
     except OSError as error:

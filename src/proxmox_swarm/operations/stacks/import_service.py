@@ -18,7 +18,9 @@ from proxmox_swarm.compose.export import compose_file, credentials, differences,
 from proxmox_swarm.compose.export.differences import Difference
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.project.inventory import read_inventory
+from proxmox_swarm.runner.declared import is_in_program
 from proxmox_swarm.runner.run import Say
+from proxmox_swarm.runner.stack_settings import project_name
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.toolchain import docker_cli
 
@@ -57,8 +59,8 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
         declared = [name for name in stacks if name in nodes.settings.stacks]
         if declared:
             raise CommandError(
-                f"{', '.join(declared)} {form(declared, 'is', 'are')} already declared in Pulumi.{stack}.yaml. Nothing was "
-                "written. To replace the Compose file with the running services, add --overwrite"
+                f"{', '.join(declared)} {form(declared, 'is', 'are')} already declared in {nodes.settings.source}. "
+                "Nothing was written. To replace the Compose file with the running services, add --overwrite"
             )
         if existing := [str(file) for file in files.values() if (project / file).exists()]:
             raise CommandError(
@@ -72,8 +74,9 @@ def import_stacks(stack: str, project: Path, names: Sequence[str], say: Say, opt
         say(f"{name}: {counted(services, 'service')} in {files[name]}")
         for line in [*_notes(name, services, spec, found), *_secret_warnings(stack, name, secret)]:
             say(f"  {line}")
-    say(f"For Pulumi.{stack}.yaml, under config:")
-    for line in _settings(files):
+    in_file = not is_in_program(project, stack)
+    say(f"For Pulumi.{stack}.yaml, under config:" if in_file else "Declare these settings in the Pulumi program:")
+    for line in _settings(f"{project_name(project)}:stacks" if in_file else "stacks", files):
         say(f"  {line}")
     say(f"Then `{hints.command(stack, 'preview')}` shows what `up` takes over")
 
@@ -89,9 +92,9 @@ def _write(name: str, file: Path, text: str, *, private: bool) -> StackSpec:
     return spec
 
 
-def _settings(files: Mapping[str, Path]) -> list[str]:
+def _settings(key: str, files: Mapping[str, Path]) -> list[str]:
     stacks = {name: {} if file == Path("stacks", name, FILE) else {"file": str(file)} for name, file in files.items()}
-    text: str = yaml.safe_dump({"swarm:stacks": stacks}, sort_keys=False, allow_unicode=True)
+    text: str = yaml.safe_dump({key: stacks}, sort_keys=False, allow_unicode=True)
     return text.splitlines()
 
 

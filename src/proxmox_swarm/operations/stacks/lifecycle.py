@@ -19,12 +19,12 @@ from proxmox_swarm.operations.plan import describe
 from proxmox_swarm.operations.stacks.selection import select_stacks
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.inventory import read_inventory
+from proxmox_swarm.runner.declared import current_settings
 from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.up import Report
 from proxmox_swarm.runner.operations.up import up as up_all
 from proxmox_swarm.runner.run import Confirm, Say
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind
 from proxmox_swarm.state.urn import pattern_of
@@ -39,7 +39,7 @@ def up(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, re
 
     Raises CommandError.
     """
-    settings = read_settings(stack.project, stack.name)
+    settings = current_settings(stack)
     chosen = select_stacks(names, settings, {name: declared.after for name, declared in settings.stacks.items()})
     _say_others(chosen, names, "required by the selected stacks", say)
     if names:
@@ -54,7 +54,7 @@ def down(stack: Stack, names: Sequence[str], say: Say, confirm: Confirm | None, 
 
     Shared overlay networks and secrets are kept. Raises CommandError, OperationError.
     """
-    settings = read_settings(stack.project, stack.name)
+    settings = current_settings(stack)
     followers: dict[str, list[str]] = {name: [] for name in settings.stacks}
     for name, declared in settings.stacks.items():
         for before in declared.after:

@@ -20,7 +20,7 @@ def select_stacks(
         known = ", ".join(settings.stacks_in_order) or "none"
         raise CommandError(
             f"Docker {form(unknown, 'stack')} {', '.join(unknown)} {form(unknown, 'is', 'are')} not declared in "
-            f"Pulumi.{settings.stack}.yaml. Declared stacks: {known}"
+            f"{settings.source}. Declared stacks: {known}"
         )
     found: set[str] = set()
     todo = [*(names or settings.stacks)]

@@ -176,7 +176,7 @@ class _Planner:
                 if env.get(variable) != self._env[variable] and (variable in env or self._is_complete(name)):
                     self._errors.append(
                         f"--env {variable}: stack {name} is already declared, with a different value. "
-                        f"Change stacks.{name}.env in Pulumi.{self._settings.stack}.yaml"
+                        f"Change stacks.{name}.env in {self._settings.source}"
                     )
         for name in sorted((self._answers.secrets.keys() & secrets) - self._settings.secrets.keys()):
             if all(self._is_complete(stack) for stack, needs in stacks.items() if name in needs.secrets):

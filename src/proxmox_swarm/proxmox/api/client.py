@@ -77,7 +77,7 @@ class Client:
         raise ProxmoxError(
             "could not connect to any Proxmox VE endpoint: "
             + "; ".join(tried)
-            + ". Check swarm:proxmox.endpoints, and that this machine trusts the certificate (SSL_CERT_FILE)."
+            + ". Check proxmox.endpoints, and that this machine trusts the certificate (SSL_CERT_FILE)."
         )
 
     def read(self, path: str, /, **parameters: str) -> Any:
@@ -365,7 +365,7 @@ def open_client(api: ApiSettings) -> Client:
     """Connect to the Proxmox VE cluster of a stack. Raises ProxmoxError."""
     if not api.endpoints:
         raise ProxmoxError(
-            "the stack has VMs, and its settings have no swarm:proxmox section. Restore it, and keep it until an `up` or "
+            "the stack has VMs, and its settings have no proxmox section. Restore it, and keep it until an `up` or "
             "a `destroy` has deleted the last VM"
         )
     return Client(api.endpoints, insecure=api.insecure)

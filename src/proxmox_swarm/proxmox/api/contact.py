@@ -24,7 +24,7 @@ _CERTIFICATE_FIXES = {
     "has expired": "run `pvecm updatecerts --force` on that host, or renew a custom certificate under System, Certificates",
     "not valid for": (
         "if the host's address has changed, correct its /etc/hosts and run `pvecm updatecerts --force && systemctl restart "
-        "pveproxy` on it. Otherwise use a name from the certificate (System, Certificates) in swarm:proxmox.endpoints"
+        "pveproxy` on it. Otherwise use a name from the certificate (System, Certificates) in proxmox.endpoints"
     ),
 }
 _UNKNOWN_CA_FIX = (
@@ -50,7 +50,7 @@ def check_endpoint(endpoint: str, insecure: bool = False, trusted: str | None = 
     except requests.RequestException as error:
         fix = (
             f"start {host}. If it is running, run `systemctl restart pveproxy` on it and open 8006/tcp for this machine. "
-            "If its address has changed, correct swarm:proxmox.endpoints"
+            "If its address has changed, correct proxmox.endpoints"
         )
         yield Finding(subject, f"unreachable: {reason(error)}", fix)
     except OSError as error:  # requests raises this for a missing CA bundle

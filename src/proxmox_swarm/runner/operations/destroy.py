@@ -14,15 +14,15 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.runner import engine, machines, state_updates
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.known_hosts import unpin_removed_nodes
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.run import Confirm, Run, Say, clear_killed_run, lock_stack, say_excluded
 from proxmox_swarm.runner.scope import deletion, exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
-from proxmox_swarm.runner.scope.protection import Ask
+from proxmox_swarm.runner.scope.protection import Ask, require_no_option
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 from proxmox_swarm.state.steps import steps_of
@@ -48,14 +48,16 @@ def destroy(
     """
     if confirmed not in (None, stack.name):
         raise CommandError(f"--confirm is {confirmed!r}, but the stack is named {stack.name}. Nothing was destroyed")
-    settings = read_settings(stack.project, stack.name)
     with lock_stack(stack.with_lenient_rules(), say) as run:
         if run is None or not run.state.resources:
             say(f"stack {stack.name} {'is empty' if run else 'does not exist'}: nothing to destroy")
             return
+        settings = last_settings(stack.project, stack.name, run.state)
         excluded = exclusions.with_requested(settings, run.state, Exclusions(), exclude)
         say_excluded(excluded, say)
         selected = any(option.partition("=")[0] in SELECTION_OPTIONS for option in options)
+        if "--exclude-protected" not in options:
+            require_no_option(stack.name, run.state, f"{'a part of ' if selected else ''}stack {stack.name}")
         protected = [r.name for r in run.state.resources if r.protected and not excluded.covers(r)]
         if stack.name == hints.LAB and not protected:
             ask = None  # the lab is for experiments

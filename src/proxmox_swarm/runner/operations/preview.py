@@ -12,12 +12,12 @@ from typing import IO
 
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.runner import machines, reachability, sessions, state_updates
+from proxmox_swarm.runner.declared import current_settings
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.run import Say, say_excluded
 from proxmox_swarm.runner.scope import exclusions, protection, rebuilds, renamed_host, renamed_nodes
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.state.protection import removals
@@ -51,7 +51,7 @@ def preview(
     The nodes in ``exclude`` and the resources on offline Proxmox VE hosts are excluded. Raises CommandError if the
     settings require a change to an excluded node that cannot be postponed.
     """
-    settings = read_settings(stack.project, stack.name)
+    settings = current_settings(stack)
     excluded, state = Exclusions(), stack.state()
     renamed = renamed_nodes.pending_renames(settings, state)
     renamed_nodes.record_renames(state, renamed)
@@ -84,6 +84,7 @@ def preview(
     run = replace(run, first=tuple(dict.fromkeys([*run.first, *down])), excluded=excluded.all_nodes, prepared=True)
     stack = stack.with_options(run)
     if protected := removals(settings, state):
+        protection.require_no_option(stack.name, state, ", ".join(protected))
         say(
             f"note: protected {', '.join(protected)} would be deleted. `up` asks you to type each name, "
             "unless you pass --remove"

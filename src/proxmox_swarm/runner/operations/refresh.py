@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.runner.declared import last_settings
 from proxmox_swarm.runner.run import Say, lock_stack, refresh_state, say_excluded
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 
 
 def refresh(stack: Stack, say: Say, *, exclude: Sequence[str] = (), options: Sequence[str] = ()) -> int:
@@ -17,7 +17,7 @@ def refresh(stack: Stack, say: Say, *, exclude: Sequence[str] = (), options: Seq
 
     Cleans up after a killed run first. Raises CommandError, ProxmoxError.
     """
-    settings = read_settings(stack.project, stack.name)
+    settings = last_settings(stack.project, stack.name)
     with lock_stack(stack.with_lenient_rules(), say) as run:
         if run is None:
             raise CommandError(hints.not_up_yet(stack.name, "state"))

@@ -18,6 +18,7 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.runner import engine, machines, state_updates
+from proxmox_swarm.runner.declared import current_settings, is_in_program
 from proxmox_swarm.runner.environment import has_proxmox_credentials
 from proxmox_swarm.runner.inline_refresh import Drifted, InlineRefresh
 from proxmox_swarm.runner.known_hosts import NotWritable, undeclared_lines, unpin_removed_nodes, write_known_hosts
@@ -37,7 +38,6 @@ from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.scope.protection import Ask
 from proxmox_swarm.runner.secret_values import with_secret_values
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
@@ -89,7 +89,9 @@ def up(
     ``describe`` is printed. A protected node that is no longer declared is deleted only if it is in ``remove``, or if
     the user types its name at the ``ask`` prompt.
     """
-    settings = read_settings(stack.project, stack.name)
+    if is_in_program(stack.project, stack.name) and not stack.exists():
+        stack.create()  # The program may read other stacks of the backend.
+    settings = current_settings(stack)
     stack = with_secret_values(stack, settings, say)
     with lock_stack(stack, say, create=True) as run:
         if run is None:

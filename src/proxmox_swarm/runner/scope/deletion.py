@@ -41,7 +41,7 @@ def summary(state: State, vms: Sequence[Vm]) -> list[str]:
         rows.append(("swarm", "its networks, secrets and configs, and every service in it"))
     # List the resources of the user's own program. Our resources are dynamic, or belong to the cluster component.
     added = [r for r in resources if r.custom and not (r.is_dynamic or r.is_builtin)]
-    if others := [r.name for r in added if not r.in_cluster]:
+    if others := [f"{r.name} (protected)" if r.protected else r.name for r in added if not r.in_cluster]:
         rows.append(("other", ", ".join(sorted(others))))
     if not hosts or state.proxmox_hosts:
         rows.append(("files", "the stack's cloud images and snippets on the Proxmox VE hosts"))

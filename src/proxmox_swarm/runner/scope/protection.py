@@ -17,6 +17,15 @@ from proxmox_swarm.state.protection import removals
 Ask = Callable[[str], str]
 
 
+def require_no_option(stack: str, state: State, what: str) -> None:
+    """Raise CommandError if the program protects the cluster. Only the protection of ``proxmox.protect`` is ours to lift."""
+    if state.protected_by_option:
+        raise CommandError(
+            f"cannot delete {what}: the Pulumi program gives the cluster the option protect=True. Nothing was changed. "
+            f"Remove that option in a change of its own, run `{hints.up(stack)}`, and then try again"
+        )
+
+
 def remove_protection(state: State, names: Collection[str]) -> bool:
     """Unprotect the resources of these nodes and data disks. Returns whether there were any."""
     changed = False
@@ -40,8 +49,10 @@ def unprotected(
     if declared := [node for node in named if node in settings.nodes and node not in disks.values()]:
         raise CommandError(
             f"cannot remove {', '.join(declared)}: still declared. "
-            f"Delete {form(declared, 'it', 'them')} from `swarm:nodes` or from the pool first"
+            f"Delete {form(declared, 'it', 'them')} from `nodes` or from the pool first"
         )
+    if undeclared:
+        require_no_option(stack.name, state, ", ".join(undeclared))
     for node in undeclared:
         if node in named or disks.get(node) in named:
             continue

@@ -31,7 +31,9 @@ def overview(stack: str, name: str, *, running: int = 2, failed: bool = False) -
 @pytest.fixture
 def services(monkeypatch: pytest.MonkeyPatch) -> list[ServiceOverview]:
     found = [overview("shop", "shop_web", failed=True), overview("", "alone")]
-    settings = SimpleNamespace(stack="prod", stacks={"shop": None, "core": None}, stacks_in_order=["core", "shop"])
+    settings = SimpleNamespace(
+        source="Pulumi.prod.yaml", stack="prod", stacks={"shop": None, "core": None}, stacks_in_order=["core", "shop"]
+    )
     declared = SimpleNamespace(
         managers=["a"],
         inventory=SimpleNamespace(swarm=None, joined=[]),

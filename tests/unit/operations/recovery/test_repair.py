@@ -125,7 +125,7 @@ def test_repair_excludes_the_nodes_of_an_offline_host(
     pulumi.state = {"resources": [*node_resources("docker-app-1", "pve01"), *node_resources("docker-app-2", "pve02")]}
     golden.check(run()[0], "pve02", "docker-app-2")
     (refreshed,) = pulumi.command_lines()
-    assert "--exclude **::swarm:index:SwarmCluster$**::docker-app-2" in refreshed and "docker-app-1" not in refreshed
+    assert "--exclude **swarm:index:SwarmCluster$**::docker-app-2" in refreshed and "docker-app-1" not in refreshed
 
 
 def test_repair_keeps_a_vm_with_another_claim(pulumi: FakePulumi, proxmox: Proxmox, run: Run) -> None:

@@ -45,7 +45,7 @@ class Swarm:
         self.project = project
         self.services: dict[str, dict[str, Any]] = {"shop_web": WEB}
         self.declared: dict[str, None] = {}
-        settings = SimpleNamespace(stack="prod", stacks=self.declared)
+        settings = SimpleNamespace(source="Pulumi.prod.yaml", stack="prod", stacks=self.declared)
         nodes = SimpleNamespace(swarm=None, settings=settings)
         monkeypatch.setattr(import_service, "read_inventory", lambda *_: nodes)
         monkeypatch.setattr(

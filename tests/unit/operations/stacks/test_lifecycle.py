@@ -174,7 +174,7 @@ def test_restart_follows_the_stack_order_and_skips_jobs(stack: FakeStack, monkey
         done.append(name)
         return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, healthy=True, reason="")
 
-    settings = stacks.read_settings(stack.project, "prod")
+    settings = stacks.current_settings(stack)
     nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
     monkeypatch.setattr(stacks.local_data, "prepare_restart", lambda *_: {})
     monkeypatch.setattr(stacks, "read_inventory", lambda *_: nodes)

@@ -76,7 +76,7 @@ def host(pem: Path, ahead: float = 0) -> Iterator[str]:
         ("127.0.0.1", (-1, 1), 0, False, "self-signed", "update-ca-certificates"),
         ("127.0.0.1", (-9, -1), 0, True, "has expired", "pvecm updatecerts"),
         ("127.0.0.1", (1, 9), 0, True, "not yet valid", "timedatectl"),
-        ("127.0.0.9", (-1, 1), 0, True, "not valid for '127.0.0.1'", "swarm:proxmox.endpoints"),
+        ("127.0.0.9", (-1, 1), 0, True, "not valid for '127.0.0.1'", "proxmox.endpoints"),
     ],
 )
 def test_certificate_and_clock_problems_are_reported_with_a_fix(

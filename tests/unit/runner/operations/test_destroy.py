@@ -63,7 +63,7 @@ def pulumi(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakePulumi:
     """A protected stack as the last release recorded it."""
     monkeypatch.setenv("HOME", str(tmp_path))
     fake = FakePulumi(tmp_path)
-    first = operation.read_settings(fake.project, "prod").proxmox.endpoints[0]
+    first = operation.last_settings(fake.project, "prod").proxmox.endpoints[0]
     resources = [
         {"urn": f"{PREFIX}${PROVIDER}::proxmox", "type": PROVIDER, "custom": True, "inputs": {"endpoint": first}},
         *node_resources(ONE, "pve01", data=True),
@@ -229,7 +229,7 @@ def test_resources_stay_protected_after_a_failed_destroy(pulumi):
 
 @pytest.mark.parametrize("command", ["destroy", "refresh"])
 def test_a_lost_endpoint_is_replaced_without_running_the_program(pulumi, monkeypatch, command):
-    endpoints = operation.read_settings(pulumi.project, "prod").proxmox.endpoints
+    endpoints = operation.last_settings(pulumi.project, "prod").proxmox.endpoints
     foreign = {"urn": f"urn:pulumi:prod::swarm::{PROVIDER}::proxmox", "type": PROVIDER, "custom": True}
     foreign["inputs"] = {"endpoint": endpoints[0]}
     pulumi.state = {"resources": [*pulumi.state["resources"], foreign]}

@@ -49,7 +49,7 @@ def test_an_offline_host_is_excluded_in_a_copy_of_the_state(pulumi: FakePulumi) 
     assert preview(pulumi.stack, messages.append, options=["--json"]) == 7
     golden.check(messages, "pve02", "docker-app-2, docker-infra-2")
     (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
-    assert call["words"][-1] == "--json" and "**::swarm:index:SwarmCluster$**::docker-infra-2" in call["words"]
+    assert call["words"][-1] == "--json" and "**swarm:index:SwarmCluster$**::docker-infra-2" in call["words"]
     assert not [urn for urn in references(find(call["state"]["deployment"], VM, "docker-infra-2")) if "infra-1" in urn]
     assert pulumi.state == before
     copy = call["environment"]["PULUMI_BACKEND_URL"].removeprefix("file://")

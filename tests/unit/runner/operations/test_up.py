@@ -300,7 +300,7 @@ def test_nodes_of_an_offline_host_are_excluded_and_lose_their_ordering_dependenc
     golden.check(messages[0], "pve02", "docker-app-2")
     assert "`proxmox-swarm up --stack prod`" in messages[-1] and "forget-host" in messages[-1]
     for line in pulumi.command_lines("refresh", "up"):
-        assert "--exclude **::swarm:index:SwarmCluster$**::docker-app-2" in line
+        assert "--exclude **swarm:index:SwarmCluster$**::docker-app-2" in line
     assert not [urn for urn in references(find(pulumi.state, VM, "docker-app-2")) if "docker-app-1" in urn]
 
 

@@ -74,7 +74,7 @@ def test_declining_the_preview_restores_protection(pulumi: FakePulumi) -> None:
 def test_a_node_that_is_declared_is_not_removed(pulumi: FakePulumi) -> None:
     settings = read_settings(pulumi.project, "prod")
     with (
-        golden.raises(CommandError, "swarm:nodes"),
+        golden.raises(CommandError, "`nodes`"),
         protection.unprotected(pulumi.stack, settings, State(pulumi.state), [DECLARED], None),
     ):
         raise AssertionError("begun all the same")
