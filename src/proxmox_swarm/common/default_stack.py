@@ -40,21 +40,33 @@ def set_up() -> list[str]:
 
 
 def selected() -> str:
-    """Return the Pulumi stack that plain ``pulumi`` would use in this project, or "" if there is none.
+    """Return the Pulumi stack that plain ``pulumi`` would use in this project, or "" if there is none."""
+    if not Path("Pulumi.yaml").exists():
+        return ""
+    with suppress(OSError, ValueError):
+        return (os.environ.get("PULUMI_STACK") or _in_workspace()).rpartition("/")[2]
+    return ""
 
-    The CLI takes a second to tell. It keeps the selection in a file that is named after the path of Pulumi.yaml
-    (sdk/go/common/workspace/workspace.go, 3.259).
+
+def _in_workspace() -> str:
+    """Return the result of ``pulumi stack select``, which the CLI would take a second to print.
+
+    The file's name has a digest of the path of Pulumi.yaml. CLI 3.259 stores a stack for each backend, and older ones one.
     """
-    name = os.environ.get("PULUMI_STACK", "")
-    folder = Path(os.environ.get("PULUMI_HOME") or Path.home() / ".pulumi") / "workspaces"
+    home = Path(os.environ.get("PULUMI_HOME") or Path.home() / ".pulumi")
     # Go's working directory keeps the symbolic links of $PWD.
     here = [path for path in (os.environ.get("PWD"), Path.cwd()) if path and os.path.realpath(path) == str(Path.cwd())]
     digests = (hashlib.sha1(os.fsencode(Path(path, "Pulumi.yaml")), usedforsecurity=False).hexdigest() for path in here)
-    with suppress(OSError, ValueError):
-        # A renamed project leaves its former file behind.
-        if not name and (files := [file for one in digests for file in folder.glob(f"*-{one}-workspace.json")]):
-            name = json.loads(max(files, key=lambda file: file.stat().st_mtime).read_bytes()).get("stack") or ""
-    return name.rpartition("/")[2] if Path("Pulumi.yaml").exists() else ""
+    files = [file for digest in digests for file in home.glob(f"workspaces/*-{digest}-workspace.json")]
+    # A renamed project leaves its former file behind.
+    found = json.loads(max(files, key=lambda file: file.stat().st_mtime).read_bytes()) if files else {}
+    stacks: dict[str, str] = {url.partition("?")[0]: name for url, name in (found.get("stacks") or {}).items()}
+    if len(stacks) < 2:
+        return str(next(iter(stacks.values()), found.get("stack") or ""))
+    backend = os.environ.get("PULUMI_BACKEND_URL") or json.loads((home / "credentials.json").read_bytes()).get(
+        "current"
+    )
+    return stacks.get(str(backend).partition("?")[0], "")
 
 
 def real() -> list[str]:
