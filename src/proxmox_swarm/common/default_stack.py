@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 import os
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from proxmox_swarm.common.lab_directory import LAB, lab_directory
@@ -34,6 +37,36 @@ def set_up() -> list[str]:
         if name != LAB and environment and (_is_created(name) or b"PULUMI_CONFIG_PASSPHRASE" not in environment):
             found.append(name)
     return found
+
+
+def selected() -> str:
+    """Return the Pulumi stack that plain ``pulumi`` would use in this project, or "" if there is none."""
+    if not Path("Pulumi.yaml").exists():
+        return ""
+    with suppress(OSError, ValueError):
+        return (os.environ.get("PULUMI_STACK") or _in_workspace()).rpartition("/")[2]
+    return ""
+
+
+def _in_workspace() -> str:
+    """Return the result of ``pulumi stack select``, which the CLI would take a second to print.
+
+    The file's name has a digest of the path of Pulumi.yaml. CLI 3.259 stores a stack for each backend, and older ones one.
+    """
+    home = Path(os.environ.get("PULUMI_HOME") or Path.home() / ".pulumi")
+    # Go's working directory keeps the symbolic links of $PWD.
+    here = [path for path in (os.environ.get("PWD"), Path.cwd()) if path and os.path.realpath(path) == str(Path.cwd())]
+    digests = (hashlib.sha1(os.fsencode(Path(path, "Pulumi.yaml")), usedforsecurity=False).hexdigest() for path in here)
+    files = [file for digest in digests for file in home.glob(f"workspaces/*-{digest}-workspace.json")]
+    # A renamed project leaves its former file behind.
+    found = json.loads(max(files, key=lambda file: file.stat().st_mtime).read_bytes()) if files else {}
+    stacks: dict[str, str] = {url.partition("?")[0]: name for url, name in (found.get("stacks") or {}).items()}
+    if len(stacks) < 2:
+        return str(next(iter(stacks.values()), found.get("stack") or ""))
+    backend = os.environ.get("PULUMI_BACKEND_URL") or json.loads((home / "credentials.json").read_bytes()).get(
+        "current"
+    )
+    return stacks.get(str(backend).partition("?")[0], "")
 
 
 def real() -> list[str]:
