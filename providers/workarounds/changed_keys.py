@@ -6,11 +6,11 @@ fields of the provider's result, so the changed keys are attached to one of thos
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable
 from typing import Any
 
-from pulumi.runtime import proto
-from pulumi.runtime.proto import provider_pb2
+from proxmox_swarm.providers.workarounds import private_names
 
 
 class Replaces(list[str]):
@@ -23,16 +23,20 @@ class Replaces(list[str]):
 
 def report() -> None:
     """Make this process send the changed keys with each diff. The results of other providers are not affected."""
-    proto.DiffResponse = _Response()  # type: ignore[assignment, misc]
+    if (original := private_names.find("pulumi.runtime.proto:DiffResponse")) is not None:
+        vars(sys.modules["pulumi.runtime.proto"])["DiffResponse"] = _Response(original)
 
 
 class _Response:
     """A substitute for the ``DiffResponse`` class, which the SDK calls and reads constants from."""
 
-    def __call__(self, **fields: Any) -> provider_pb2.DiffResponse:
+    def __init__(self, original: Any) -> None:
+        self._original = original
+
+    def __call__(self, **fields: Any) -> Any:
         if isinstance(replaces := fields.get("replaces"), Replaces):
             fields.setdefault("diffs", replaces.changed)
-        return provider_pb2.DiffResponse(**fields)
+        return self._original(**fields)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(provider_pb2.DiffResponse, name)
+        return getattr(self._original, name)

@@ -13,10 +13,9 @@ from typing import Any, NamedTuple
 
 import grpc
 from google.protobuf.any_pb2 import Any as Packed
-from pulumi.runtime import rpc
-from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from proxmox_swarm.providers.base.inputs import Props, say
+from proxmox_swarm.providers.workarounds import private_names
 
 _METHODS = ("Create", "Update", "Read")
 #: The gRPC metadata key for a status with details.
@@ -34,23 +33,29 @@ class _Failed(NamedTuple):
 def report(id_: str, outputs: Props, reason: str, *, inputs: Props | None = None) -> None:
     """Abort the current Pulumi call: record the resource with these outputs, and report it as failed for ``reason``.
 
-    Pass ``inputs`` in a read. If no Pulumi call is found on the stack, the function warns and returns.
+    Pass ``inputs`` in a read. If the SDK lacks what this needs, the function warns and returns.
     """
     context = _context()
-    if context is None:
+    error_type = private_names.find("pulumi.runtime.proto.provider_pb2:ErrorResourceInitFailed")
+    status_type = private_names.find("pulumi.runtime.proto.status_pb2:Status")
+    serialize = private_names.find("pulumi.runtime.rpc:serialize_properties")
+    if context is None or None in (error_type, status_type, serialize):
         say(
             id_,
             "warning: could not record its failure with this version of Pulumi's Python SDK, so the next `up` may not "
-            "repair or remove it. Install the version of the package `pulumi` that proxmox-swarm requires",
+            "repair or remove it. Upgrade proxmox-swarm, or install an older version of the package `pulumi`",
         )
         return
-    failed = provider_pb2.ErrorResourceInitFailed(
-        id=id_, properties=_struct(outputs), reasons=[reason], inputs=None if inputs is None else _struct(inputs)
-    )
+    recorded_inputs = None if inputs is None else _struct(serialize, inputs)
+    failed = error_type(id=id_, properties=_struct(serialize, outputs), reasons=[reason], inputs=recorded_inputs)
     packed = Packed()
     packed.Pack(failed)
-    status = status_pb2.Status(code=grpc.StatusCode.UNKNOWN.value[0], message=reason, details=[packed])
-    context.abort_with_status(_Failed(grpc.StatusCode.UNKNOWN, reason, ((_DETAILS, status.SerializeToString()),)))
+    status = status_type(code=grpc.StatusCode.UNKNOWN.value[0], message=reason, details=[packed])
+    try:
+        context.abort_with_status(_Failed(grpc.StatusCode.UNKNOWN, reason, ((_DETAILS, status.SerializeToString()),)))
+    except Exception as aborted:
+        aborted.args = (reason,)  # gRPC's exception is empty, and SDK 3.272 aborts the call again with its text
+        raise
 
 
 def _context() -> grpc.ServicerContext | None:
@@ -64,9 +69,9 @@ def _context() -> grpc.ServicerContext | None:
     return None
 
 
-def _struct(values: Props) -> Any:
+def _struct(serialize: Any, values: Props) -> Any:
     loop = asyncio.new_event_loop()
     try:
-        return loop.run_until_complete(rpc.serialize_properties(dict(values), {}))
+        return loop.run_until_complete(serialize(dict(values), {}))
     finally:
         loop.close()

@@ -35,5 +35,5 @@ def raise_limit() -> None:
         say(
             "providers",
             "warning: could not raise the thread limit of this version of Pulumi's Python SDK, so steps may wait for "
-            "each other. Install the version of the package `pulumi` that proxmox-swarm requires",
+            "each other. Upgrade proxmox-swarm, or install an older version of the package `pulumi`",
         )

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from pulumi.output import Unknown
-from pulumi.runtime.rpc import UNKNOWN
+import pulumi
+
+from proxmox_swarm.common.fields import UNKNOWN
 
 #: The property in which Pulumi stores the pickled provider.
 PROVIDER_KEY = "__provider"
@@ -41,7 +42,7 @@ def _with_integers(value: Any) -> Any:
 
 def is_unknown(value: object) -> bool:
     """Return whether a value, or any part of it, is unknown in this preview."""
-    if isinstance(value, Unknown) or value == UNKNOWN:
+    if isinstance(value, type(pulumi.UNKNOWN)) or value == UNKNOWN:
         return True
     if isinstance(value, Mapping):
         return any(is_unknown(v) for v in value.values())

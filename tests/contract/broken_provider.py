@@ -24,3 +24,6 @@ class BrokenProvider(Provider):
     def on_update(self, _id: str, _olds: dict[str, Any], _news: dict[str, Any]) -> UpdateResult:
         init_failed.report(_id, _news, "service web: 0 of 1 running")
         raise AssertionError
+
+    def on_delete(self, _id: str, _props: dict[str, Any]) -> None:
+        raise RuntimeError("web is in use") from OSError("a cause with a password")

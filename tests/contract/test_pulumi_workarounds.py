@@ -19,7 +19,7 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from proxmox_swarm.common import fields
 from proxmox_swarm.providers import workarounds
-from proxmox_swarm.providers.workarounds import event_log, silent_exit, thread_limit
+from proxmox_swarm.providers.workarounds import event_log, private_names, silent_exit, thread_limit
 from tests.contract.broken_provider import BrokenProvider
 from tests.contract.test_dynamic_process import Plugin, plugin, struct
 from tests.contract.test_plain_pulumi import PROD, project, sh
@@ -79,6 +79,18 @@ def test_all_config_every_method_needs_a_key() -> None:
 
 def test_failed_resource_the_error_is_not_exported() -> None:
     assert "ResourceRegistrationFailed" not in {*pulumi.__all__, *pulumi.runtime.__all__}
+
+
+def test_private_names_a_name_is_found_or_none() -> None:
+    assert private_names.find("pulumi.runtime.rpc:UNKNOWN") == rpc.UNKNOWN
+    assert private_names.find("pulumi.runtime.rpc:Removed") is private_names.find("pulumi.removed:UNKNOWN") is None
+
+
+def test_plain_errors_a_provider_s_error_has_no_traceback_and_no_cause(plugin: Plugin) -> None:
+    """test_version_ranges.py runs this with the newest SDK, which needs the workaround."""
+    with pytest.raises(grpc.RpcError) as raised:
+        plugin.delete(BrokenProvider(), "web", {"size": 1})
+    assert raised.value.details().removeprefix("Exception calling application: ") == "web is in use"
 
 
 def test_own_state_the_sdk_does_not_read_it() -> None:

@@ -25,9 +25,10 @@ from pulumi.runtime import mocks
 from pulumi.runtime import resource as registration
 from pulumi.runtime import settings as runtime
 from pulumi.runtime.proto import resource_pb2, source_pb2
-from pulumi.runtime.stack import ResourceRegistrationFailed, run_in_stack
+from pulumi.runtime.stack import run_in_stack
 
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
+from proxmox_swarm.providers.workarounds import failed_resource
 from proxmox_swarm.settings import Settings, load, read_stack_file
 from proxmox_swarm.swarm.membership.engine_upgrade import Upgrade
 
@@ -205,13 +206,13 @@ class _Recorder(mocks.MockMonitor):
 
 @contextmanager
 def failing(key: str) -> Iterator[None]:
-    """Report one resource's step as failed, as the engine does with ``--continue-on-error``."""
+    """Report one resource's creation as failed, as the engine does with ``--continue-on-error``: without an ID."""
     register = _Recorder.RegisterResource
 
     def answer(recorder: _Recorder, request: Any) -> Any:
         found = register(recorder, request)
         if f"{request.type.rpartition(':')[2]} {request.name}" == key:
-            found.result = resource_pb2.Result.FAIL
+            found.result, found.id = resource_pb2.Result.FAIL, ""
         return found
 
     with patch.object(_Recorder, "RegisterResource", answer):
@@ -220,7 +221,7 @@ def failing(key: str) -> Iterator[None]:
 
 def _log_unless_expected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Ignore the unretrieved exceptions in the outputs of a `failing` resource."""
-    if not isinstance(context.get("exception"), ResourceRegistrationFailed):
+    if not failed_resource.is_cause_of(context.get("exception")):
         loop.default_exception_handler(context)
 
 
