@@ -28,7 +28,7 @@ class ProxmoxvePlugin(Tool):
 
     @property
     def version(self) -> str:
-        """The version of the plugin and of its Python SDK."""
+        """The version of the plugin that the program asks for, whichever version its Python SDK has."""
         return versions.pinned().proxmoxve
 
     @property
