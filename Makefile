@@ -34,7 +34,8 @@ help: ## List the targets
 
 venv: $(READY)
 
-$(READY): requirements/dev.txt src/proxmox_swarm/lab/pve/schema/requirements.txt pyproject.toml setup.py
+# `pulumi install` rewrites pyvenv.cfg, and upgrades pip and setuptools.
+$(READY): $(wildcard $(VENV)/pyvenv.cfg) requirements/run.in requirements/dev.txt src/proxmox_swarm/lab/pve/schema/requirements.txt pyproject.toml setup.py
 	@./src/proxmox_swarm/toolchain/venv.sh $(VENV) $(PYTHON)
 	@touch $@
 
@@ -132,3 +133,5 @@ chaos: $(READY) ## Run the chaos tests, which inject faults during changes in a 
 lock: $(READY) ## Regenerate the pinned Python requirements, with hashes
 	@cd requirements && for name in dev ansible; do ../$(BIN)/pip-compile --quiet --generate-hashes --allow-unsafe --strip-extras \
 	  --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --output-file $$name.txt $$name.in || exit; done
+	@{ echo '# The versions of dev.txt, from `make lock`. pip accepts no hashes beside an editable package.'; \
+	  grep -oE '^[a-z0-9._-]+==[^ ]+' requirements/dev.txt; } > requirements/constraints.txt

@@ -28,17 +28,22 @@ def run(*argv: str, **environment: str) -> str:
     return done.stdout.strip()
 
 
-def build(folder: Path) -> Path:
-    """Build the wheel in ``folder``, from a copy of the checkout as git makes it with ``core.symlinks=false``."""
-    copy = folder / "checkout"
+def copy_checkout(copy: Path, *, links: bool) -> Path:
+    """Copy the checkout without its tests. Without ``links``, do so as git does with ``core.symlinks=false``."""
     listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", ":!tests"]
     for name in filter(None, subprocess.check_output(listing, cwd=ROOT, text=True).split("\0")):
         source, target = ROOT / name, copy / name
         target.parent.mkdir(parents=True, exist_ok=True)
-        if source.is_symlink():
+        if source.is_symlink() and not links:
             target.write_text(str(source.readlink()))
         elif source.exists():
-            shutil.copy(source, target)
+            shutil.copy(source, target, follow_symlinks=False)
+    return copy
+
+
+def build(folder: Path) -> Path:
+    """Build the wheel in ``folder``, from a copy of the checkout without symbolic links."""
+    copy = copy_checkout(folder / "checkout", links=False)
     options = ["--no-deps", "--no-build-isolation", "--no-index", "--disable-pip-version-check", "--quiet"]
     run("-m", "pip", "wheel", *options, "--wheel-dir", str(folder), str(copy))
     (wheel,) = folder.glob("*.whl")

@@ -2,29 +2,17 @@
 
 import os
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.contract.installing import add_production_stack, installers, run
 from tests.wheel import ROOT
 
+__all__ = ["installers"]
+
 pytestmark = pytest.mark.slow
-
-
-def run(*argv, cwd="/", env=None):
-    done = subprocess.run(argv, cwd=cwd, env=env, capture_output=True, text=True, timeout=900, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
-@pytest.fixture(scope="module")
-def installers(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("installers")
-    run(sys.executable, "-m", "venv", folder)
-    run(folder / "bin" / "pip", "install", "--quiet", "uv", "pipx")
-    return folder
 
 
 @pytest.mark.parametrize("installer", ["uv tool install", "pipx install --backend pip"])
@@ -47,8 +35,7 @@ def test_an_installed_tool_creates_and_previews_a_project(installer, installers,
     project = tmp_path / "project"
     run("proxmox-swarm", "new", project, env=shell)
     assert source in (project / "requirements.txt").read_text()
-    shutil.copy(ROOT / "Pulumi.prod.yaml", project)
-    shutil.copytree(ROOT / "stacks", project / "stacks", dirs_exist_ok=True)
-    (project / ".venv").unlink()  # as in a colleague's clone of the project
+    add_production_stack(project)
+    shutil.rmtree(project / ".venv")  # as in a colleague's clone of the project
     assert "docker-app-1" in run("proxmox-swarm", "preview", "--stack", "prod", cwd=project, env=shell)
-    assert (project / ".venv").resolve().is_relative_to(tmp_path / "tools")
+    assert run(project / ".venv/bin/python", "-c", "import sys; print(sys.prefix)").startswith(str(tmp_path / "tools"))

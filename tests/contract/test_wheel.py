@@ -58,8 +58,7 @@ def test_nothing_else_is_in_the_wheel(wheel: Path) -> None:
     folders = tuple(f"proxmox_swarm/{folder.name}/" for folder in FOLDERS)
     folders += tuple(f"proxmox_swarm/shipped_{name}/" for name in SHIPPED)
     assert {name for name in own if not name.startswith(folders)} == {
-        "proxmox_swarm/__init__.py",
-        "proxmox_swarm/py.typed",
+        f"proxmox_swarm/{file.name}" for file in PACKAGE.iterdir() if file.is_file()
     }
 
 

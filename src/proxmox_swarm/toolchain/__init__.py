@@ -49,7 +49,7 @@ class Toolchain:
         others = (index for index, directory in enumerate(path) if (Path(directory) / docker_cli.PROGRAM).exists())
         path.insert(next(others, len(path)), str(self.docker.parent))
         if sys.prefix != sys.base_prefix:
-            # The language host built from source ignores `virtualenv` in Pulumi.yaml and uses the first Python on PATH.
+            # Without `virtualenv` in Pulumi.yaml, the language host uses the first Python on PATH.
             path.insert(0, str(Path(sys.prefix) / "bin"))
         return {
             "PATH": os.pathsep.join(dict.fromkeys(path)),

@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 from proxmox_swarm.common import hints
@@ -14,7 +14,7 @@ from proxmox_swarm.toolchain import download, gobuild, process, store, versions
 from proxmox_swarm.toolchain.errors import SourceFailed, ToolchainError
 from proxmox_swarm.toolchain.gobuild import GoProgram
 from proxmox_swarm.toolchain.store import Report
-from proxmox_swarm.toolchain.tool import Tool
+from proxmox_swarm.toolchain.tool import OFFICIAL, Tool
 
 PROGRAM = "docker"
 
@@ -84,8 +84,8 @@ class DockerCli(Tool):
 def program() -> Path:
     """Return the Docker CLI for parsing Compose files. The result is cached, so the version check runs once.
 
-    Uses PROXMOX_SWARM_DOCKER_CLI, else an installed CLI, else the copy from ``make toolchain``. Raises ToolchainError
-    if no CLI is new enough.
+    Uses PROXMOX_SWARM_DOCKER_CLI, else an installed CLI, else the cached copy, which is downloaded if it is missing.
+    Raises ToolchainError if no CLI is new enough.
     """
     oldest = versions.pinned().docker_cli_oldest
     chosen = os.environ.get(VARIABLE)
@@ -101,15 +101,22 @@ def program() -> Path:
     try:
         return tool.installed() / PROGRAM
     except SourceFailed as reason:
-        stored = tool.stored()
-        if stored is None:
+        try:
+            return (tool.stored() or _download(tool)) / PROGRAM
+        except (SourceFailed, OSError) as failure:
             module = f"{sys.executable} -m proxmox_swarm.toolchain --no-plugin"
             install = "make toolchain" if hints.in_clone() else module
             raise ToolchainError(
                 f"reading Compose files requires Docker CLI {oldest} or newer, and none was found: "
-                f"run `{install}`, or install docker-cli {oldest} or newer\nFound: {reason}"
+                f"run `{install}`, or install docker-cli {oldest} or newer\nFound: {reason}\nDownload: {failure}"
             ) from None
-        return stored / PROGRAM
+
+
+def _download(tool: DockerCli) -> Path:
+    """Download the CLI into the cache, for a plain ``pulumi`` run. A build would stall that run for minutes."""
+    report = partial(print, file=sys.stderr)
+    with store.locked(report):
+        return tool.stored() or tool.add(OFFICIAL, tool.download, report)
 
 
 def candidates() -> Iterator[Path]:

@@ -21,7 +21,8 @@ SCRIPTS = {
 }
 """The scripts to install next to the executables, each with its path in the SDK module."""
 
-PROGRAMS = ("pulumi", "pulumi-language-python", *SCRIPTS)
+_HOST = "pulumi-language-python"
+PROGRAMS = ("pulumi", _HOST, *SCRIPTS)
 
 _TAGS = "osusergo,grpcnotrace"
 _VERSION_VARIABLE = f"{SDK_MODULE}/go/common/version.Version"
@@ -31,6 +32,7 @@ class PulumiCli(Tool):
     """The Pulumi CLI as a tool. Its directory goes first on PATH."""
 
     title = "pulumi"
+    built = "-2"
 
     @property
     def version(self) -> str:
@@ -50,7 +52,7 @@ class PulumiCli(Tool):
                 tags=_TAGS,
             ),
             GoProgram(
-                name="pulumi-language-python",
+                name=_HOST,
                 module="language-python",
                 package=f"{SDK_MODULE}/python/cmd/pulumi-language-python",
                 variables=((_VERSION_VARIABLE, f"v{pins.language_python}"),),
@@ -83,12 +85,14 @@ class PulumiCli(Tool):
         download.fetch(release, PROGRAMS, target, report)
 
     def build(self, target: Path, report: Report) -> None:
-        """Build the two programs and copy the scripts from the SDK module of the CLI's version."""
+        """Build the two programs, and add the host's launcher and the scripts from the SDK module of the CLI's version."""
         for program in self.go_programs:
             gobuild.build(program, target, report)
         sdk = gobuild.module_directory(self.go_programs[0], SDK_MODULE)
-        for name, path in SCRIPTS.items():
-            shutil.copyfile(sdk / path, target / name)
+        (target / _HOST).rename(target / f"{_HOST}-bin")
+        scripts = {name: sdk / path for name, path in SCRIPTS.items()} | {_HOST: versions.FOLDER / "language_host.sh"}
+        for name, script in scripts.items():
+            shutil.copyfile(script, target / name)
             (target / name).chmod(0o755)
 
     def check(self, directory: Path, *, newer: bool = False) -> None:

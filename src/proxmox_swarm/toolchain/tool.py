@@ -6,7 +6,6 @@ import hashlib
 import platform
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import ClassVar
 
@@ -24,6 +23,8 @@ class Tool(ABC):
     """A tool: a directory of programs that is already installed, downloaded from a release, or built."""
 
     title: ClassVar[str]
+    #: The suffix of a built cache entry. Change it when ``build`` writes other files from the same Go programs.
+    built: ClassVar[str] = ""
 
     @property
     @abstractmethod
@@ -63,7 +64,7 @@ class Tool(ABC):
     def stored(self, *, official: bool = False) -> Path | None:
         """Return the tool's cache entry, or None. Prefers the official release; ``official`` excludes local builds."""
         name = self.entry_name()
-        return store.entry(name + OFFICIAL) or (None if official else store.entry(name))
+        return store.entry(name + OFFICIAL) or (None if official else store.entry(name + self.built))
 
     def locate(self) -> Path | None:
         """Return the tool's installed or cached directory, or None. Never downloads or builds."""
@@ -90,11 +91,11 @@ class Tool(ABC):
             ("official download", OFFICIAL, self.download)
         ]
         if build and not official:
-            sources.append(("build from Go modules", "", self.build))
+            sources.append(("build from Go modules", self.built, self.build))
         for source, suffix, install in sources:
             report(f"{self.title} {self.version}: {source}")
             try:
-                return store.add(self.entry_name() + suffix, partial(self._fill, install=install, report=report))
+                return self.add(suffix, install, report)
             except SourceFailed as reason:
                 failures.append((source, str(reason)))
                 report(f"{self.title} {self.version}: {source} failed: {str(reason).splitlines()[0]}")
@@ -106,6 +107,11 @@ class Tool(ABC):
             "or install the tool manually.",
         )
 
-    def _fill(self, target: Path, install: Callable[[Path, Report], None], report: Report) -> None:
-        install(target, report)
-        self.check(target)
+    def add(self, suffix: str, install: Callable[[Path, Report], None], report: Report) -> Path:
+        """Create and check a cache entry from one source. Lock the cache first. Raises SourceFailed."""
+
+        def fill(target: Path) -> None:
+            install(target, report)
+            self.check(target)
+
+        return store.add(self.entry_name() + suffix, fill)

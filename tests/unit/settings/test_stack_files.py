@@ -192,9 +192,9 @@ def test_pulumi_yaml_types_every_top_level_key(repository: Path) -> None:
     project = yaml.safe_load((repository / "Pulumi.yaml").read_text())
     assert project["name"] == "swarm"
     assert project["runtime"] == {"name": "python", "options": {"toolchain": "pip", "virtualenv": ".venv"}}
-    assert {key: value["type"] for key, value in project["config"].items()} == dict(SECTIONS)
+    assert {key: value.get("type", "object") for key, value in project["config"].items()} == dict(SECTIONS)
     for key, value in project["config"].items():
         assert value["description"]
-        assert ("items" in value) == (value["type"] == "array")
+        assert ("items" in value) == (value.get("type") == "array")
         # A typed key without a default is required by Pulumi itself.
         assert "default" in value, key

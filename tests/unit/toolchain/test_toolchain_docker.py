@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.toolchain import docker_cli, process, store
+from proxmox_swarm.toolchain import docker_cli, download, process, store
 from proxmox_swarm.toolchain.docker_cli import DockerCli
 from proxmox_swarm.toolchain.errors import SourceFailed, ToolchainError
 from tests import golden
@@ -140,15 +140,34 @@ def test_an_old_cli_in_the_environment_variable_is_an_error(
         docker_cli.program()
 
 
+def test_a_missing_cli_is_downloaded(program: MakeProgram, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fetch(release: object, programs: list[str], target: Path, report: object) -> None:
+        program(target / "docker", f"echo Docker version {DOCKER.version}, build 0")
+
+    monkeypatch.setattr(download, "fetch", fetch)
+    assert docker_cli.program() == DOCKER.stored(official=True) / "docker"
+
+
+@pytest.fixture
+def offline(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fetch(*arguments: object) -> None:
+        raise SourceFailed("no network")
+
+    monkeypatch.setattr(download, "fetch", fetch)
+
+
+@pytest.mark.usefixtures("offline")
 def test_the_error_without_a_usable_cli_suggests_make_toolchain(path_dirs: list[Path], compiled: MakeProgram) -> None:
     compiled(path_dirs[0] / "docker", DEBIAN_12)
     with pytest.raises(ToolchainError) as caught:
         docker_cli.program()
-    first, second = str(caught.value).splitlines()
+    first, second, third = str(caught.value).splitlines()
+    assert "no network" in third
     golden.check(first, "make toolchain", "26.1")
     golden.check(second, f"{path_dirs[0]}/docker", "20.10.24", "26.1")
 
 
+@pytest.mark.usefixtures("offline")
 def test_outside_a_clone_the_hint_needs_no_makefile(
     path_dirs: list[Path], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

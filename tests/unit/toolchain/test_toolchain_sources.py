@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
@@ -216,8 +217,28 @@ def test_a_failed_download_falls_back_to_a_build(sources: list[str], monkeypatch
         "built pulumi-resource-proxmoxve",
         "built docker",
     ]
-    assert {path.name for path in tools.bin.iterdir()} == set(PROGRAMS)
+    assert {path.name for path in tools.bin.iterdir()} == {*PROGRAMS, "pulumi-language-python-bin"}
     golden.check(lines[:3], f"pulumi {CLI.version}", "https://example.invalid", volatile=VERSION)
+
+
+@pytest.mark.parametrize(
+    ("runtime", "virtualenv"),
+    [
+        ("\n  options:\n    # virtualenv: old\n    virtualenv: .venv  # ours", ".venv"),
+        ("{name: python, options: {virtualenv: /a b/env}}", "/a b/env"),
+        ('{"options": {"virtualenv": "$(exit)", "toolchain": "pip"}}', "$(exit)"),
+        ("python", ""),
+    ],
+)
+def test_the_built_language_host_gets_the_project_s_virtualenv(
+    runtime: str, virtualenv: str, sources: list[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setattr(download, "fetch", no_network)
+    monkeypatch.setitem(VERSION_SCRIPTS, "pulumi-language-python", 'printf "%s\\n" "$@"')
+    (tmp_path / "Pulumi.yaml").write_text(f"name: a\nruntime: {runtime}\n")
+    host = toolchain.ensure(quiet).bin / "pulumi-language-python"
+    arguments = subprocess.check_output([host, "engine"], cwd=tmp_path / "home", text=True).splitlines()
+    assert arguments == [f"-root={tmp_path}", f"-virtualenv={virtualenv}", "engine"]
 
 
 def test_a_download_that_does_not_run_is_not_used(sources: list[str], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -39,9 +39,25 @@ def test_go_modules_match_the_pinned_versions(module: str, dependency: str, vers
 
 @pytest.mark.parametrize(("package", "version"), [("pulumi", PINS.pulumi), ("pulumi-proxmoxve", PINS.proxmoxve)])
 def test_python_sdks_match_the_pinned_versions(package: str, version: str) -> None:
-    requirements = dict(re.findall(r"^([\w-]+)==(\S+)", (REPOSITORY / "requirements/run.in").read_text(), re.MULTILINE))
+    requirements = dict(re.findall(r"^([\w-]+)==(\S+)", (REPOSITORY / "requirements/dev.in").read_text(), re.MULTILINE))
     assert requirements[package] == version
     assert importlib.metadata.version(package) == version
+
+
+def test_pulumi_install_in_a_clone_gets_the_versions_of_the_lock_file() -> None:
+    locked, constraints = (
+        re.findall(r"^[\w.-]+==\S+", (REPOSITORY / "requirements" / name).read_text(), re.MULTILINE)
+        for name in ("dev.txt", "constraints.txt")
+    )
+    assert constraints == locked != []
+
+
+def test_the_package_pins_no_version() -> None:
+    assert "==" not in (REPOSITORY / "requirements/run.in").read_text()
+
+
+def test_projects_require_the_pinned_cli() -> None:
+    assert f'\nrequiredPulumiVersion: ">={PINS.pulumi}"\n' in (REPOSITORY / "Pulumi.yaml").read_text()
 
 
 def test_pinned_versions_are_not_repeated_in_the_package_source() -> None:

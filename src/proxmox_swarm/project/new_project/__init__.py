@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-import sys
 from importlib import metadata
 from pathlib import Path
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.runner.virtualenv import forward_if_missing
+from proxmox_swarm.toolchain import versions
 
 FILES = Path(__file__).parent / "files"
 PROJECT = "Pulumi.yaml"
@@ -27,7 +28,11 @@ def write(folder: Path) -> list[str]:
         if path.is_file() and path.suffix != ".pyc"
     }
     texts[IGNORED[1]] = texts.pop(IGNORED[0])
-    texts["requirements.txt"] = f"{requirement()}\n"
+    texts["requirements.txt"] = (
+        f"{requirement()}\n"
+        "# Optional. With this version, `pulumi install` downloads the plugin that the cluster uses.\n"
+        f"pulumi-proxmoxve=={versions.pinned().proxmoxve}\n"
+    )
     if existing := [name for name in texts if (folder / name).exists()]:
         raise CommandError(
             f"{', '.join(existing)} already {form(existing, 'exists', 'exist')} in {folder}. Nothing was written"
@@ -35,8 +40,7 @@ def write(folder: Path) -> list[str]:
     for name, text in texts.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
-    if not (folder / ".venv").exists() and sys.prefix != sys.base_prefix:
-        (folder / ".venv").symlink_to(sys.prefix)  # Pulumi.yaml refers to .venv
+    forward_if_missing(folder / ".venv")  # Pulumi.yaml refers to .venv
     return sorted(texts)
 
 
