@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import signal
 
 import hypothesis
 
-pytest_plugins = ["pytester", "tests.scenarios", "tests.tiers.results"]
-
-# It may name a developer's real cluster, and tests run commands without --stack.
-os.environ.pop("PROXMOX_SWARM_STACK", None)
+pytest_plugins = ["pytester", "tests.isolation", "tests.scenarios", "tests.tiers.results"]
 
 # On a busy machine any time is too long.
 hypothesis.settings.register_profile("busy", deadline=None)

@@ -15,7 +15,7 @@ PACKAGE = ROOT / areas.PACKAGE
 def test_every_source_folder_has_an_entry():
     packages = [
         path
-        for path in [*ROOT.iterdir(), *PACKAGE.iterdir()]
+        for path in [*ROOT.glob("[!.]*"), *PACKAGE.iterdir()]
         if (path / "__init__.py").exists() or path.name == "stacks"
     ]
     inner = [path for package in packages for path in package.iterdir() if (path / "__init__.py").exists()]

@@ -5,10 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.environment import clean_environment
 from tests.unit.setup.conftest import run_on_workstation
 
-__all__ = ["clean_environment", "run_on_workstation"]
+__all__ = ["run_on_workstation"]
 
 ROOT = Path(__file__).parents[3]
 

@@ -9,10 +9,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.unit.environment import clean_environment
-
-__all__ = ["clean_environment"]
-
 
 @pytest.fixture
 def run_on_workstation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
@@ -24,8 +20,6 @@ def run_on_workstation(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Calla
     project.mkdir()
     (project / "Pulumi.yaml").write_text("name: swarm\n")
     monkeypatch.chdir(project)
-    for name in ("SSH_AUTH_SOCK", "XDG_CONFIG_HOME", "PROXMOX_SWARM_LAB", "PROXMOX_VE_PASSWORD"):
-        monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(home))
     monkeypatch.setenv("NO_PROXY", "*")
     for name in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"):
