@@ -24,6 +24,8 @@ VERBS = {
     Impact.CHANGE: ("changes in place", "change in place"),
     Impact.NEW: ("is new", "are new"),
 }
+#: The headline's verbs for objects that are no longer declared. No service is affected, but they do not change in place.
+ENDINGS = {"removed": ("is removed", "are removed"), "left behind": ("is left behind", "are left behind")}
 #: The kinds that the headline counts by name. Other kinds count as resources, and a change without names as the swarm.
 COUNTED = {"node", "service", "volume", "path", "network", "secret", "config", "image"}
 SWARM = "the swarm"
@@ -57,22 +59,27 @@ def headline(plan: Plan) -> str:
 def _outcome(plan: Plan) -> str:
     if plan.refused:
         return "refused: `up` would not start"
-    clauses = (_clause(impact, [change for change in plan.changes if change.impact == impact]) for impact in Impact)
-    return "; ".join(filter(None, clauses)) or "no change"
+    by_verb: dict[tuple[str, str], list[Change]] = defaultdict(list)
+    for change in sorted(plan.changes, key=lambda change: (change.impact, _verb(change) == VERBS[change.impact])):
+        by_verb[_verb(change)].append(change)
+    return "; ".join(_clause(verb, changes) for verb, changes in by_verb.items()) or "no change"
 
 
-def _clause(impact: Impact, changes: Sequence[Change]) -> str:
-    """Summarize the changes of one impact, such as "1 node and 2 services restart". Return "" if there are none."""
+def _verb(change: Change) -> tuple[str, str]:
+    found = _PARTICIPLE.match(change.words) if change.impact is Impact.CHANGE and change.kind != "node" else None
+    return ENDINGS.get(found[0] if found else "", VERBS[change.impact])
+
+
+def _clause(verb: tuple[str, str], changes: Sequence[Change]) -> str:
+    """Summarize the changes that share a verb, such as "1 node and 2 services restart"."""
     names: dict[str, set[object]] = defaultdict(set)
     for change in changes:
         noun = change.kind if change.kind in COUNTED else "resource" if change.names else SWARM
         names[noun].update((change.kind, name) for name in change.names)
-    if not names:
-        return ""
     counts = {noun: max(len(found), 1) for noun, found in names.items()}
     *others, last = (noun if noun == SWARM else counted(count, noun) for noun, count in counts.items())
     subject = f"{', '.join(others)} and {last}" if others else last
-    return f"{subject} {VERBS[impact][sum(counts.values()) > 1]}"
+    return f"{subject} {verb[sum(counts.values()) > 1]}"
 
 
 def as_data(plan: Plan) -> dict[str, object]:
@@ -116,14 +123,14 @@ def as_markdown(plan: Plan, limit: int = LIMIT) -> str:
 
 def _blocks(plan: Plan) -> Iterator[str]:
     """Yield the Markdown blocks that are omitted if the comment is too long, the most important first."""
-    yield from (f"\n> [!CAUTION]\n> {_plain(text)}\n" for text in plan.refused)
+    yield from (f"\n> [!CAUTION]\n> {plain(text)}\n" for text in plan.refused)
     if plan.changes:
         yield "\n| | what | what happens |\n|---|---|---|\n"
     yield from (
-        f"| {MARKS[change.impact]} | {_subject(change)} | {_plain(_in_future_tense(change.words))} |\n"
+        f"| {MARKS[change.impact]} | {_subject(change)} | {plain(_in_future_tense(change.words))} |\n"
         for change in plan.changes
     )
-    yield from (f"\n> {_plain(text)}\n" for text in plan.warnings)
+    yield from (f"\n> {plain(text)}\n" for text in plan.warnings)
     for change in plan.changes:
         if change.fields:
             fields = "".join(f"- {_field(field)}\n" for field in change.fields)
@@ -133,7 +140,7 @@ def _blocks(plan: Plan) -> Iterator[str]:
 def _subject(change: Change) -> str:
     """Format a change's kind and names for a table cell. A bar ends a cell even in inline code, so it is escaped."""
     names = ", ".join(map(_code, change.names)).replace("|", "\\|")
-    return f"{_plain(change.kind)} {names}".strip()
+    return f"{plain(change.kind)} {names}".strip()
 
 
 def _summary(change: Change) -> str:
@@ -161,7 +168,7 @@ def _code(text: str) -> str:
     return f"{fence}{space}{text or ' '}{space}{fence}"
 
 
-def _plain(text: str) -> str:
+def plain(text: str) -> str:
     """Escape Markdown, HTML and mentions."""
     text = re.sub(r"([\\`*_\[\]~|$])", r"\\\1", _html(_line(text)))
     # At the start of a line, these characters would begin a heading, a list or a rule.

@@ -20,7 +20,7 @@ from proxmox_swarm.plan.nodes import (
 )
 from proxmox_swarm.plan.others import SWARM
 from proxmox_swarm.plan.read import read
-from proxmox_swarm.plan.render import LIMIT, as_json, as_markdown, as_text
+from proxmox_swarm.plan.render import LIMIT, as_json, as_markdown, as_text, headline
 from proxmox_swarm.plan.services import OBJECT_KINDS
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.urn import DYNAMIC, dynamic_type
@@ -310,3 +310,16 @@ def test_a_comment_stays_within_the_length_limit() -> None:
     assert len(text) <= LIMIT
     assert all(f"`s{n}`" in text for n in range(400)), "details are left out first"
     golden.check(text.splitlines()[-1], "proxmox-swarm plan --stack", volatile=r"\d+")
+
+
+def test_the_headline_does_not_count_what_is_removed_or_left_behind_as_changed_in_place() -> None:
+    changes = (
+        Change(Impact.CHANGE, "secret", ("key",), "gets a new value"),
+        Change(Impact.CHANGE, "network", ("web_default",), "removed; other takes over its subnet"),
+        Change(Impact.CHANGE, "config", ("web_page",), "removed"),
+        Change(Impact.CHANGE, "volume", ("web_data",), "left behind: stack web is removed"),
+        Change(Impact.DOWN, "service", ("web_page",), "removed"),
+    )
+    golden.check(
+        headline(Plan("prod", changes)), "1 network and 1 config", "1 volume", "1 secret", without=["1 secret and"]
+    )
