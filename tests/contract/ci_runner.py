@@ -1,18 +1,37 @@
 """Runs the shell steps of a generated workflow as a forge's runner does. The checkout and the cache are not run."""
 
+import os
 import re
 import subprocess
+import sys
+from pathlib import Path
 
 import yaml
 
 
-def file_of(kind):
-    return ".gitlab/swarm.yaml" if kind == "gitlab" else f".{kind}/workflows/swarm.yaml"
+def file_of(kind, job="plan"):
+    if kind == "gitlab":
+        return Path(".gitlab/swarm.yaml")
+    return Path(f".{kind}/workflows/swarm{'' if job == 'plan' else f'-{job}'}.yaml")
+
+
+def runner_environment(home):
+    """A runner's environment, with this machine's tools and package index settings, and no .venv on its path."""
+    home.mkdir(exist_ok=True)
+    path = [folder for folder in os.get_exec_path() if Path(folder) != Path(sys.prefix, "bin")]
+    shared = re.compile(r"PIP_\w+|\w+_proxy|XDG_CACHE_HOME", re.IGNORECASE)
+    return {
+        **{name: value for name, value in os.environ.items() if shared.fullmatch(name)},
+        "PATH": os.pathsep.join(path),
+        "HOME": str(home),
+        "CI": "true",
+        "PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION": "true",  # a missing plugin is a failure, not a download
+    }
 
 
 def run_job(kind, name, workspace, machine, secrets, stack="prod"):
     """The job's last step, or the first that fails. ``machine`` is the runner's environment with the forge's variables."""
-    workflow = yaml.safe_load((workspace / file_of(kind)).read_text())
+    workflow = yaml.safe_load((workspace / file_of(kind, name)).read_text())
     if kind == "gitlab":
         # One shell runs all lines, and every job gets all of the project's variables.
         job = workflow[f"swarm {name}"]

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -18,7 +17,7 @@ from proxmox_swarm.lab.registry import programs
 from proxmox_swarm.lab.registry.declaration import Program
 from proxmox_swarm.plan.render import NO_STATE
 from tests import wheel
-from tests.contract.ci_runner import file_of, run_job
+from tests.contract.ci_runner import file_of, run_job, runner_environment
 from tests.forge import KINDS, serve
 
 pytestmark = pytest.mark.slow
@@ -54,20 +53,6 @@ def run(folder, *words, **options):
     return done.stdout
 
 
-def runner_environment(home):
-    """A runner's environment, with this machine's tools and package index settings, and no .venv on its path."""
-    home.mkdir(exist_ok=True)
-    path = [folder for folder in os.get_exec_path() if Path(folder) != COMMAND.parent]
-    return {
-        **{name: value for name, value in os.environ.items() if re.match(r"PIP_|\w+_proxy$", name, re.IGNORECASE)},
-        "PATH": os.pathsep.join(path),
-        "HOME": str(home),
-        "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")),
-        "CI": "true",
-        "PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION": "true",  # a missing plugin is a failure, not a download
-    }
-
-
 def modification_times(state):
     """The modification times in a backend. A lock that was taken and released changes the time of its folder."""
     return {path: path.stat().st_mtime_ns for path in Path(state.removeprefix("file://")).rglob("*")}
@@ -95,7 +80,7 @@ def commit_and_check_out(project, proxmox):
     run(project, "pulumi", "config", "set", "--secret", "--path", "swarm:secrets.token", SECRET, env=operator)
     settings = (project / "Pulumi.prod.yaml").read_text()
     assert "encryptionsalt:" in settings and "secure:" in settings
-    run(project, "git", "init", "-q")
+    run(project, "git", "init", "-qb", "main")
     for kind in KINDS:
         run(project, COMMAND, "init-ci", kind, "--runner", "swarm")
     run(project, "git", "add", "-A")
@@ -153,7 +138,7 @@ def test_a_job_with_the_secrets_reads_the_state_and_comments(layout, kind, tmp_p
         )
     assert done.returncode == 0, done.stdout
     (comment,) = forge.comments.values()
-    assert "manager-1" in comment and NO_STATE not in comment
+    assert "manager-1" in comment and NO_STATE not in comment and "[!WARNING]" not in comment
     assert not [text for text in (SECRET, PASSPHRASE) if text in comment + done.stdout]
     assert run(checkout, "git", "status", "--porcelain") == ""
     assert modification_times(state) == before, "credentials that can only read must be enough"
@@ -205,7 +190,7 @@ def gitlab_schema(tmp_path_factory):
 
 @pytest.fixture(params=["", "--runner swarm --deploy merge", "--runner swarm --deploy manual --plan-runner lan"])
 def write(request, tmp_path):
-    """Writes a forge's workflow, for two stacks of a project in a subfolder, and returns its text."""
+    """Writes a forge's workflows, for two stacks of a project in a subfolder, and returns their texts."""
     (tmp_path / ".git").mkdir()
     (tmp_path / "infra").mkdir()
     for name in ("prod", "eu-1"):
@@ -213,7 +198,7 @@ def write(request, tmp_path):
 
     def write(kind):
         run(tmp_path / "infra", COMMAND, "init-ci", kind, *request.param.split())
-        return (tmp_path / file_of(kind)).read_text()
+        return [file.read_text() for file in (tmp_path / file_of(kind)).parent.iterdir()]
 
     return write
 
@@ -221,12 +206,12 @@ def write(request, tmp_path):
 @pytest.mark.parametrize("kind", ["github", "forgejo", "gitea"])
 def test_actionlint_accepts_the_workflow(actionlint, write, kind, tmp_path):
     (tmp_path / "labels.yaml").write_text("self-hosted-runner: {labels: [swarm, lan, docker]}\n")
-    text = write(kind)
-    if kind != "github":
-        text = text.replace("uses: https://github.com/", "uses: ")  # their extension, which actionlint does not know
-    run(tmp_path, actionlint, "-config-file", "labels.yaml", "-", input=text)
+    for text in write(kind):
+        if kind != "github":
+            text = text.replace("uses: https://github.com/", "uses: ")  # their extension, unknown to actionlint
+        run(tmp_path, actionlint, "-config-file", "labels.yaml", "-", input=text)
 
 
 def test_the_gitlab_schema_accepts_the_jobs(gitlab_schema, write, tmp_path):
-    for text in (write("gitlab"), (tmp_path / ".gitlab-ci.yml").read_text()):
+    for text in (*write("gitlab"), (tmp_path / ".gitlab-ci.yml").read_text()):
         jsonschema.validate(yaml.safe_load(text), gitlab_schema)

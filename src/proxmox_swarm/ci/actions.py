@@ -1,4 +1,4 @@
-"""Generate the workflow for GitHub Actions. Forgejo and Gitea use the same format."""
+"""Generate the workflows for GitHub Actions. Forgejo and Gitea use the same format."""
 
 from __future__ import annotations
 
@@ -12,21 +12,33 @@ IMAGE = "docker.io/library/node:22-bookworm"
 ON_DEFAULT_BRANCH = "github.ref == format('refs/heads/{0}', github.event.repository.default_branch)"
 
 
-def workflow(spec: Spec) -> dict[str, object]:
-    """Return the content of the workflow file."""
-    events: dict[str, object] = {"pull_request": {}}
-    jobs = {"plan": _plan(spec)}
+def workflows(spec: Spec) -> dict[str, dict[str, object]]:
+    """Return the content of each job's workflow file.
+
+    Each trigger has its own file, because Gitea 1.25 evaluates a job's ``if`` on the runner. In a shared file, every
+    event would queue the jobs of the deployment runner, and stay pending while that runner is off.
+    """
+    jobs: dict[str, tuple[object, object]] = {"plan": ({"pull_request": {}}, _plan(spec))}
     if spec.runner:
-        events["schedule"] = [{"cron": "17 3 * * *"}]
-        if spec.deploy is Deploy.MERGE:
-            # A branch filter cannot refer to the default branch, so the job's condition selects it.
-            events["push"] = {"branches": ["**"]}
-        else:
-            stack = {"description": "Stack to deploy", "type": "choice", "required": True}
-            choices = {"options": list(spec.stacks), "default": spec.stacks[0]}
-            events["workflow_dispatch"] = {"inputs": {"stack": stack | choices}}
-        jobs |= {"drift": _drift(spec), "up": _up(spec)}
-    return {"name": "swarm", "on": events, "permissions": {"contents": "read"}, "jobs": jobs}
+        jobs["drift"] = {"schedule": [{"cron": "17 3 * * *"}]}, _drift(spec)
+        jobs["up"] = _up_trigger(spec), _up(spec)
+    return {
+        name: {
+            "name": "swarm" if name == "plan" else f"swarm {name}",  # branch protection rules name the plan's check
+            "on": trigger,
+            "permissions": {"contents": "read"},
+            "jobs": {name: job},
+        }
+        for name, (trigger, job) in jobs.items()
+    }
+
+
+def _up_trigger(spec: Spec) -> dict[str, object]:
+    if spec.deploy is Deploy.MERGE:
+        return {"push": {"branches": [spec.branch]}}
+    stack = {"description": "Stack to deploy", "type": "choice", "required": True}
+    choices = {"options": list(spec.stacks), "default": spec.stacks[0]}
+    return {"workflow_dispatch": {"inputs": {"stack": stack | choices}}}
 
 
 def _plan(spec: Spec) -> dict[str, object]:
@@ -34,7 +46,6 @@ def _plan(spec: Spec) -> dict[str, object]:
     secrets = {name: f"${{{{ secrets.{name} }}}}" for name in names}
     cache = {"path": "~/.cache/proxmox-swarm", "key": f"swarm-${{{{ hashFiles('{spec.layout.versions}') }}}}"}
     return {
-        "if": "github.event_name == 'pull_request'",
         "runs-on": spec.plan_runner or LABELS[spec.forge],
         **({} if spec.plan_runner or spec.forge is Forge.GITHUB else {"container": {"image": IMAGE}}),
         "permissions": {"contents": "read", "pull-requests": "write"},
@@ -51,7 +62,6 @@ def _plan(spec: Spec) -> dict[str, object]:
 def _drift(spec: Spec) -> dict[str, object]:
     # `drift` and `up` use no cache: the runner keeps its tools, and must not run tools cached by a pull request's job.
     return {
-        "if": "github.event_name == 'schedule'",
         "runs-on": spec.runner,
         "strategy": _each_stack(spec),
         "steps": [_checkout(spec), *_run(spec, "Check for drift", scripts.DRIFT)],
@@ -60,12 +70,12 @@ def _drift(spec: Spec) -> dict[str, object]:
 
 def _up(spec: Spec) -> dict[str, object]:
     if spec.deploy is Deploy.MERGE:
-        event, group, steps = "push", "swarm-up", _run(spec, "Deploy", scripts.up(spec.stacks), stack=None)
+        group, steps = "swarm-up", _run(spec, "Deploy", scripts.up(spec.stacks), stack=None)
     else:
         stack = "${{ github.event.inputs.stack }}"
-        event, group, steps = "workflow_dispatch", f"swarm-{stack}", _run(spec, "Deploy", scripts.up(), stack=stack)
+        group, steps = f"swarm-{stack}", _run(spec, "Deploy", scripts.up(), stack=stack)
     return {
-        "if": f"github.event_name == '{event}' && {ON_DEFAULT_BRANCH}",
+        "if": ON_DEFAULT_BRANCH,
         "runs-on": spec.runner,
         **({"environment": "production"} if spec.forge is Forge.GITHUB else {}),
         "concurrency": {"group": group, "cancel-in-progress": False},

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import requests
 
+from proxmox_swarm.ci.pull_request import PullRequest, find
 from proxmox_swarm.ci.scripts import CA
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.tls import ca_bundle
@@ -20,54 +19,6 @@ TIMEOUT = 20.0
 _REFUSED = (401, 403, 404)
 #: The id of the user that Gitea and Forgejo jobs act as.
 _ACTIONS_USER = -2
-
-
-@dataclass(frozen=True)
-class PullRequest:
-    """The API endpoints and credentials for a pull request's comments."""
-
-    api: str
-    #: the API paths of the comment list and of one comment by its id
-    comments: str
-    one: str
-    #: the HTTP method that changes a comment
-    edit: str
-    headers: Mapping[str, str]
-    #: the environment variable that contains the token
-    variable: str
-    fork: bool
-
-
-def find(environment: Mapping[str, str]) -> PullRequest:
-    """Return the pull request that this CI job runs for. Raises CommandError if there is none."""
-    if iid := environment.get("CI_MERGE_REQUEST_IID"):
-        # A fork's pipeline runs in the fork, but the merge request number belongs to the target project.
-        target = environment.get("CI_MERGE_REQUEST_PROJECT_ID") or environment["CI_PROJECT_ID"]
-        notes = f"projects/{target}/merge_requests/{iid}/notes"
-        return PullRequest(
-            api=environment["CI_API_V4_URL"],
-            comments=notes,
-            one=notes + "/{id}",
-            edit="PUT",
-            headers={"PRIVATE-TOKEN": environment.get("GITLAB_TOKEN", "").strip()},
-            variable="GITLAB_TOKEN",
-            fork=target != environment["CI_PROJECT_ID"],
-        )
-    event = Path(environment.get("GITHUB_EVENT_PATH", ""))
-    request = (json.loads(event.read_bytes()).get("pull_request") if event.is_file() else None) or {}
-    if "number" not in request:
-        raise CommandError("--comment works only in the CI job of a pull request. Omit it to print the plan")
-    repository = environment["GITHUB_REPOSITORY"]
-    source = (request.get("head") or {}).get("repo") or {}
-    return PullRequest(
-        api=environment["GITHUB_API_URL"],
-        comments=f"repos/{repository}/issues/{request['number']}/comments",
-        one=f"repos/{repository}/issues/comments/{{id}}",
-        edit="PATCH",
-        headers={"Authorization": f"token {environment.get('GITHUB_TOKEN', '')}".strip()},
-        variable="GITHUB_TOKEN",
-        fork=source.get("full_name") != repository,
-    )
 
 
 def post_comment(stack: str, render: Callable[[int], str], environment: Mapping[str, str] = os.environ) -> str:

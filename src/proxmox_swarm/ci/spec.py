@@ -48,6 +48,12 @@ class Layout:
         return str(self.folder / ("src/proxmox_swarm/toolchain/versions.toml" if self.clone else "requirements.txt"))
 
     @property
+    def installed(self) -> list[Path]:
+        """The files and folders from which a job installs proxmox-swarm and the project's other packages."""
+        names = ("src", "components", "providers", "requirements") if self.clone else ("requirements.txt",)
+        return [self.repository / self.folder / name for name in names]
+
+    @property
     def nested(self) -> bool:
         """Whether the project is in a subdirectory of its repository."""
         return self.folder != Path()
@@ -67,3 +73,5 @@ class Spec:
     deploy: Deploy
     #: False if all stacks have only existing hosts
     has_vms: bool = True
+    #: the default branch, if the workflow must name it to deploy after a merge
+    branch: str | None = None

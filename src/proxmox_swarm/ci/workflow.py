@@ -1,10 +1,10 @@
-"""Generate a forge's workflow file, with a header comment that explains how to set it up."""
+"""Generate a forge's workflow files, with a header comment that explains how to set them up."""
 
 from __future__ import annotations
 
 import shlex
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import yaml
@@ -13,6 +13,7 @@ from proxmox_swarm.ci import actions, gitlab, scripts
 from proxmox_swarm.ci.spec import Deploy, Forge, Spec
 from proxmox_swarm.common import manual
 
+#: The main file of each forge. It has the plan job, and on GitLab all jobs.
 FILES = {
     Forge.GITHUB: Path(".github/workflows/swarm.yaml"),
     Forge.FORGEJO: Path(".forgejo/workflows/swarm.yaml"),
@@ -42,11 +43,22 @@ class _Dumper(yaml.SafeDumper):
         return super().represent_scalar(tag, value, "|" if "\n" in value else style)
 
 
-def text(spec: Spec) -> str:
-    """Return the text of the workflow file."""
-    paragraphs = [textwrap.wrap(part, 118, break_long_words=False, break_on_hyphens=False) for part in _header(spec)]
+def files(spec: Spec) -> dict[Path, str | None]:
+    """Return the text of each file that `init-ci` can write for the forge. None means that this workflow lacks the file."""
+    main = FILES[spec.forge]
+    if spec.forge is Forge.GITLAB:
+        return {main: _text(spec, _header(spec), gitlab.workflow(spec))}
+    contents = actions.workflows(spec)
+    found: dict[Path, str | None] = {main: _text(spec, _header(spec), contents["plan"])}
+    for job in ("drift", "up"):
+        header = [f"The header of {main.name} explains how to change this file, and what the runner needs."]
+        found[main.with_stem(f"{main.stem}-{job}")] = _text(spec, header, contents[job]) if job in contents else None
+    return found
+
+
+def _text(spec: Spec, parts: Iterable[str], content: dict[str, object]) -> str:
+    paragraphs = [textwrap.wrap(part, 118, break_long_words=False, break_on_hyphens=False) for part in parts]
     header = "#\n".join("".join(f"# {line}\n" for line in lines) for lines in paragraphs)
-    content = gitlab.workflow(spec) if spec.forge is Forge.GITLAB else actions.workflow(spec)
     return f"# Written by {MARK} {_arguments(spec)}`.\n#\n{header}" + yaml.dump(
         content, Dumper=_Dumper, sort_keys=False, width=160
     )
@@ -58,6 +70,8 @@ def _arguments(spec: Spec) -> str:
         arguments += ["--plan-runner", spec.plan_runner]
     if spec.runner:
         arguments += ["--runner", spec.runner, "--deploy", spec.deploy.value]
+    if spec.branch:
+        arguments += ["--branch", spec.branch]
     return shlex.join(arguments)
 
 
@@ -102,7 +116,8 @@ def deployment(spec: Spec) -> str:
     if spec.deploy is Deploy.MANUAL:
         return "`up` runs when you start it manually, for one stack, from the default branch."
     reviewers = " unless the environment `production` has required reviewers" if spec.forge is Forge.GITHUB else ""
+    branch = f"the default branch, {spec.branch}," if spec.branch else "the default branch"
     return (
-        f"Every push to the default branch deploys {', then '.join(spec.stacks)}, without approval{reviewers}. "
+        f"Every push to {branch} deploys {', then '.join(spec.stacks)}, without approval{reviewers}. "
         "To start `up` manually instead, use --deploy manual."
     )

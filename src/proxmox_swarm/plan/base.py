@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -14,6 +13,7 @@ from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted, form
+from proxmox_swarm.plan import git
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.runner import sessions
 from proxmox_swarm.state.resource import Json
@@ -71,10 +71,10 @@ def plan_of(project: Path, ref: str, stack: str, exclude: Sequence[str]) -> Json
 @contextmanager
 def _checkout(project: Path, ref: str) -> Iterator[Path]:
     """Yield the project's folder in a temporary checkout of commit ``ref``."""
-    top = Path(_git(project, "rev-parse", "--show-toplevel"))
+    top = Path(git.run(project, "rev-parse", "--show-toplevel"))
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(folder) / "copy"
-        _git(project, "worktree", "add", "--detach", str(copy), ref)
+        git.run(project, "worktree", "add", "--detach", str(copy), ref)
         try:
             checkout = copy / project.resolve().relative_to(top.resolve())
             for name in UNTRACKED_FOLDERS:
@@ -82,11 +82,4 @@ def _checkout(project: Path, ref: str) -> Iterator[Path]:
                     (checkout / name).symlink_to((project / name).resolve())
             yield checkout
         finally:
-            _git(project, "worktree", "remove", "--force", str(copy))
-
-
-def _git(project: Path, *arguments: str) -> str:
-    done = subprocess.run(["git", *arguments], cwd=project, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise CommandError(f"`git {' '.join(arguments[:2])}` failed in {project}", done.stderr)
-    return done.stdout.strip()
+            git.run(project, "worktree", "remove", "--force", str(copy))

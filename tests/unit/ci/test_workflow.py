@@ -12,7 +12,9 @@ from proxmox_swarm.ci.spec import Layout
 from proxmox_swarm.cli.main import app
 from proxmox_swarm.common.errors import CommandError
 from tests import golden
+from tests.contract.ci_runner import file_of
 from tests.forge import KINDS
+from tests.repository import commit, git
 
 ACTIONS = ["github", "forgejo", "gitea"]
 
@@ -27,16 +29,12 @@ def init(tmp_path, monkeypatch):
     return lambda *args: CliRunner().invoke(app, ["init-ci", *args])
 
 
-def file_of(forge):
-    return Path(".gitlab/swarm.yaml" if forge == "gitlab" else f".{forge}/workflows/swarm.yaml")
-
-
-def read(forge):
-    return yaml.safe_load(file_of(forge).read_text())
+def read(forge, job="plan"):
+    return yaml.safe_load(file_of(forge, job).read_text())
 
 
 def job_of(forge, name):
-    return read(forge)[f"swarm {name}"] if forge == "gitlab" else read(forge)["jobs"][name]
+    return read(forge)[f"swarm {name}"] if forge == "gitlab" else read(forge, name)["jobs"][name]
 
 
 def script_of(forge, name):
@@ -94,7 +92,15 @@ def test_each_stack_is_listed_once_by_its_full_name(init):
 
 
 @pytest.mark.parametrize(
-    "words", [["--stack", "a b"], ["--stack", "nope"], ["--deploy", "merge"], ["--runner", "a\nb"]]
+    "words",
+    [
+        ["--stack", "a b"],
+        ["--stack", "nope"],
+        ["--deploy", "merge"],
+        ["--runner", "a\nb"],
+        ["--branch", "main"],
+        ["--runner", "a", "--branch", "v*"],
+    ],
 )
 def test_bad_options_write_nothing(init, words):
     Path("Pulumi.a b.yaml").touch()
@@ -128,14 +134,14 @@ def test_the_drift_and_up_jobs_need_no_container_root_cache_or_secret(init, forg
     assert job.get("runs-on", job.get("tags")) in ("swarm", ["swarm"])
     for word in ("image", "container", "apt-get", "cache", "secrets.", "pull-requests"):
         assert word not in str(job)
-    assert read(forge).get("permissions") in (None, {"contents": "read"})
+    assert read(forge, name).get("permissions") in (None, {"contents": "read"})
 
 
 @pytest.mark.parametrize("forge", ACTIONS)
 def test_a_merge_into_the_default_branch_deploys_the_stacks_in_order(init, forge):
     result = init(forge, "--stack", "prod", "--stack", "home", "--runner", "swarm")
     up = job_of(forge, "up")
-    assert read(forge)["on"]["push"] == {"branches": ["**"]} and "repository.default_branch" in up["if"]
+    assert read(forge, "up")["on"] == {"push": {"branches": ["main"]}} and "repository.default_branch" in up["if"]
     assert "strategy" not in up and up["concurrency"]["cancel-in-progress"] is False
     assert [line.split()[3] for line in up["steps"][-1]["run"].splitlines()] == ["prod", "home"]
     assert "--deploy manual" in result.stdout
@@ -144,10 +150,48 @@ def test_a_merge_into_the_default_branch_deploys_the_stacks_in_order(init, forge
 @pytest.mark.parametrize("forge", ACTIONS)
 def test_a_manual_deployment_does_not_start_at_a_push(init, forge):
     init(forge, "--runner", "swarm", "--deploy", "manual")
-    events = read(forge)["on"]
-    assert set(events) == {"pull_request", "schedule", "workflow_dispatch"}
+    events = read(forge, "up")["on"]
+    assert set(events) == {"workflow_dispatch"}
     assert events["workflow_dispatch"]["inputs"]["stack"]["options"] == ["home", "prod"]
     assert "repository.default_branch" in job_of(forge, "up")["if"]
+
+
+@pytest.mark.parametrize("forge", ACTIONS)
+def test_an_event_starts_only_its_own_job(init, forge):
+    init(forge, "--runner", "swarm")
+    files = [yaml.safe_load(file.read_text()) for file in file_of(forge).parent.iterdir()]
+    assert sorted((*file["on"], *file["jobs"]) for file in files) == [
+        ("pull_request", "plan"),
+        ("push", "up"),
+        ("schedule", "drift"),
+    ]
+
+
+def test_the_default_branch_is_read_from_git_unless_it_is_named(init, tmp_path):
+    def branches(*words):
+        output = init("gitea", "--runner", "swarm", *words).stdout
+        (branch,) = read("gitea", "up")["on"]["push"]["branches"]
+        assert golden.mentions(output, branch)
+        return branch
+
+    git(tmp_path, "init", "-qb", "trunk")
+    assert branches() == "trunk"
+    commit(tmp_path, {"a": ""}, "trunk")
+    git(tmp_path, "branch", "master")
+    assert branches() == "master"
+    git(tmp_path, "symbolic-ref", "refs/remotes/origin/HEAD", "refs/remotes/origin/release/live")
+    assert branches() == "release/live"
+    assert branches("--branch", "stable") == "stable"
+
+
+def test_without_a_runner_only_its_generated_files_are_deleted(init):
+    init("gitea", "--runner", "swarm")
+    file_of("gitea", "drift").write_text("name: mine\n")
+    golden.check(init("gitea").stdout, "swarm-up.yaml")
+    assert not file_of("gitea", "up").exists() and file_of("gitea", "drift").read_text() == "name: mine\n"
+    before = file_of("gitea").read_text()
+    golden.check(init("gitea", "--runner", "swarm").exception, "swarm-drift.yaml")
+    assert file_of("gitea").read_text() == before and file_of("gitea", "drift").read_text() == "name: mine\n"
 
 
 def test_gitlab_deploys_manually_by_default(init):

@@ -5,14 +5,16 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from proxmox_swarm.ci import merge, pull_request
 from proxmox_swarm.ci.comment import post_comment
+from proxmox_swarm.ci.spec import Layout
 from proxmox_swarm.cli.options import (
     DEFAULT_STACK,
     AllowDataLossOption,
@@ -64,7 +66,8 @@ def plan(
     exclude: ExcludeOption = None,
     allow_data_loss: AllowDataLossOption = None,
     comment: Annotated[
-        bool, typer.Option("--comment", help="In a CI job, post the plan as a pull request comment, or update it.")
+        bool,
+        typer.Option("--comment", help="In a pull request's CI job, plan its merge, and post or update a comment."),
     ] = False,
     base: Annotated[
         str | None,
@@ -76,24 +79,40 @@ def plan(
     Compares the settings with the live cluster, but changes neither the nodes nor Pulumi's state. If the cluster cannot
     be read, the first line of the output reports that. Exits with status 1 if `up` would be refused.
     """
+    target = pull_request.find(os.environ).base if comment else None
     try:
-        found = make_plan(stack, exclude or [], say=say_stderr)
+        with merge.merged(Layout.of(Path.cwd()), target, say_stderr) if target else nullcontext() as checkout:
+            found = make_plan(stack, exclude or [], say=say_stderr)
         if base:
             found = without_base_changes(found, plan_of(Path.cwd(), base, stack, exclude or []), base)
-    except Exception:
+    except Exception as error:
         if comment:
-            # Replace the plan of an earlier commit. The error goes only to the job's log, where secrets are masked.
-            with suppress(CommandError):
-                post_comment(stack, lambda _: f"**Stack `{stack}`: the plan failed.** The job's log has the error.\n")
+            _post_failure(stack, error)
         raise
     if not as_json:
         typer.echo(RENDERERS[form](found))
-    if comment:
-        say_stderr(f"comment: {post_comment(stack, lambda limit: render.as_markdown(found, limit))}")
+    if checkout:
+        say_stderr(checkout.description)
+        say_stderr(f"comment: {post_comment(stack, lambda limit: _comment(found, checkout, limit))}")
     code = int(bool(found.refused))
     if as_json:  # after the comment, whose failure would print a second object
         print_json(code, render.as_data(found))
     sys.exit(code)
+
+
+def _comment(found: Plan, checkout: merge.Checkout, limit: int) -> str:
+    note = render.plain(checkout.description)
+    before, after = ("", f"\n{note}\n") if checkout.is_merge else (f"> [!WARNING]\n> {note}\n\n", "")
+    return before + render.as_markdown(found, limit - len(before + after)) + after
+
+
+def _post_failure(stack: str, error: Exception) -> None:
+    """Replace the plan of an earlier commit. Most errors go only to the job's log, where secrets are masked."""
+    text = f"**Stack `{stack}`: the plan failed.** The job's log has the error.\n"
+    if isinstance(error, merge.MustUpdate):
+        text = f"**Stack `{stack}` has no plan:** {render.plain(str(error))}.\n"
+    with suppress(CommandError):
+        post_comment(stack, lambda _: text)
 
 
 @app.command()
