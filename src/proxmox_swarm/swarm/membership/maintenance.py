@@ -146,6 +146,8 @@ class _Maintenance:
     key: str
     back_timeout: float
     drained: bool = False
+    #: Whether the other managers can elect a leader without this node. One of two managers cannot.
+    has_successor: bool = False
 
     def guard(self, manager: Manager) -> str:
         """Raise QuorumAtRisk unless this manager can go down temporarily. Return the leader's id."""
@@ -154,7 +156,9 @@ class _Maintenance:
             self.swarm.access, manager.engine, self.swarm.managers, self._deadline(), besides=node_id
         )
         node = nodes.find(all_nodes, node_id) or self.node
-        reason = can_pause(quorum_of(all_nodes), reachable=node.is_reachable_manager)
+        quorum = quorum_of(all_nodes)
+        self.has_successor = quorum.margin > 0
+        reason = can_pause(quorum, reachable=node.is_reachable_manager)
         if reason is not None:
             raise QuorumAtRisk(
                 "starting maintenance",
@@ -185,7 +189,7 @@ class _Maintenance:
         Returns the id of the node that was the leader while ``action`` ran.
         """
         others = [manager for manager in self.swarm.managers if manager.address != self.target.address]
-        steps_down = leader == self.node.id and len(others) > 0
+        steps_down = leader == self.node.id and self.has_successor and len(others) > 0
         try:
             if steps_down:
                 leader = leadership.step_down(self.swarm.through(others), self.target, leader)

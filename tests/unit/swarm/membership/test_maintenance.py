@@ -54,6 +54,15 @@ def test_the_leader_stays_stopped_until_a_new_leader_is_elected(world: World) ->
     assert world.node_of(world["a"]).spec["Availability"] == "active"
 
 
+def test_the_leader_of_two_managers_does_not_wait_for_an_election(world: World) -> None:
+    """Raft needs both votes of two managers, so the other one cannot become the leader alone."""
+    swarm = world.build(["a", "b"], ["d"])
+    world.leader = "a"
+    seen: list[bool] = []
+    run_maintenance(world, swarm.id, "a", lambda: seen.append(world["a"].engine_up))
+    assert seen == [True]
+
+
 @pytest.mark.parametrize("reason", ["no leader is elected", "the operation fails"])
 def test_the_leader_is_started_again_after_a_failure(world: World, reason: str) -> None:
     swarm = world.build(["a", "b", "c"], ["d"])
