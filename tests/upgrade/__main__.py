@@ -3,6 +3,8 @@
 Like `git pull` and `make up`, this keeps the environment, settings, state and running lab. Everything is removed
 afterwards. ``--from`` chooses one release (default: each in turn). ``--keep`` leaves the folder with everything running.
 
+Before the first `up` of the current code, `deploy` changes one Docker stack.
+
 Released labs name disks as Proxmox VE 8.4 does and the current lab as version 9 does, so the final lab restart is a
 cold start after an upgrade of the hosts.
 """
@@ -26,7 +28,7 @@ from typing import Any
 
 from tests.upgrade import database
 from tests.upgrade.compare import ADDED, unintended
-from tests.upgrade.released import EARLY, RELEASES, ROOT, Unavailable, environment, unpack
+from tests.upgrade.released import EARLY, RELEASES, ROOT, WITHOUT_HOMES, Unavailable, environment, unpack
 
 COMMAND_TIMEOUT = 3600.0  # a new machine has to build tools and images first
 SETTLE_TIMEOUT = 120.0
@@ -47,6 +49,8 @@ echo engine $(hostname) $(systemctl show docker --property ActiveEnterTimestampM
 WITH_DISK = "192.168.4.40"
 FILE = "$(docker volume inspect upgrade --format '{{.Mountpoint}}')/file"
 BY_ID = "scsi-0QEMU_QEMU_HARDDISK_"
+#: The Docker stack that `deploy` changes, and its service.
+PAGE, PAGE_SERVICE = "page", "page_web"
 
 
 class Failed(Exception):
@@ -207,11 +211,32 @@ def restarted(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
     return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
 
 
+def declare(site: ReleasedProject, edition: str) -> None:
+    """Add the database, and a stateless Docker stack whose service has this edition in a variable."""
+    web = {"image": "nginx:1.30.7-alpine", "environment": {"EDITION": edition}, "deploy": {"endpoint_mode": "dnsrr"}}
+    (site.project / "page.json").write_text(json.dumps({"services": {"web": web}}))
+    database.declare(site.project, {PAGE: {"file": "page.json"}})
+
+
+def check_deploy(site: ReleasedProject, running: Mapping[str, str]) -> None:
+    """Check that `deploy` works on the release's state, and restarts only its own service. Raises Failed."""
+    site.step("proxmox-swarm", "deploy", PAGE, "--stack", "lab", "--yes")
+    tasks = f"$(docker service ps -q --filter desired-state=running {PAGE_SERVICE})"
+    found = site.ssh(
+        site.manager(), f"docker inspect {tasks} --format '{{{{.Status.State}}}} {{{{.Spec.ContainerSpec.Env}}}}'"
+    )
+    if found.split() != ["running", "[EDITION=current]"]:
+        raise Failed(f"`deploy` did not update the task of {PAGE_SERVICE}: {found!r}")
+    if others := [name for name in restarted(running, site.running()) if PAGE_SERVICE not in name]:
+        raise Failed(f"`deploy {PAGE}` restarted {', '.join(others)}")
+    site.report(f"`deploy` updated only {PAGE_SERVICE}, before the first `up`")
+
+
 def bring_up(site: ReleasedProject) -> None:
     """Deploy a lab with the released code."""
     unpack(site.project, site.revision)
     site.step("make", "--silent", "venv")
-    database.declare(site.project)
+    declare(site, "released")
     site.step("make", "--silent", "up", *([] if site.revision in EARLY else ["PVE=8.4"]))
 
 
@@ -265,14 +290,16 @@ def take_over(site: ReleasedProject) -> str:
 
     specs = site.specs()
     tasks = dict(name.removeprefix("task ").split("@") for name in running if name.startswith("task "))
-    homes = {service: tasks[f"{service}.1"] for service in database.VOLUMES}
-    home = homes[database.SERVICE]
+    home, gets_homes = tasks[f"{database.SERVICE}.1"], site.revision in WITHOUT_HOMES
+    homes = {service: tasks[f"{service}.1"] for service in database.VOLUMES if gets_homes}
     site.ssh(site.nodes[home]["address"], database.query("CREATE TABLE orders AS SELECT 'kept' AS item"))
 
     site.pull()
-    database.declare(site.project)
+    declare(site, "current")
     site.report("pulled")
     site.step("make", "--silent", "venv")
+    check_deploy(site, running)
+    running, specs["service"][PAGE_SERVICE] = site.running(), site.specs()["service"][PAGE_SERVICE]
     wrong_plan = list(plan_errors(site, homes))
     site.step("make", "--silent", "up")
     found = changed(resources, now := site.state())
@@ -326,7 +353,7 @@ def take_over(site: ReleasedProject) -> str:
     exception = " except storage_dump and its script" if site.revision in EARLY else ""
     return (
         f"{site.revision} taken over: nothing replaced or restarted{exception}, "
-        f"{len(found['updated'])} updated, second run without changes"
+        f"{len(found['updated'])} updated, `deploy` before the first `up`, second run without changes"
     )
 
 

@@ -28,13 +28,13 @@ volumes:
 VOLUMES = {SERVICE: VOLUME, "storage_db": "storage_data", "storage_dump": "storage_dumps"}
 
 
-def declare(project):
-    """Add the database to a project's lab settings."""
+def declare(project, other_stacks):
+    """Add the database and other Docker stacks to a project's lab settings."""
     (project / "shop.yaml").write_text(COMPOSE)
     (project / "shop.env").write_text('NOTE="quoted" # Docker Compose would remove the quotes and this comment\n')
     file = project / "Pulumi.lab.yaml"
     settings = yaml.safe_load(file.read_text())
-    settings["config"]["swarm:stacks"]["shop"] = {"file": "shop.yaml"}
+    settings["config"]["swarm:stacks"] |= {"shop": {"file": "shop.yaml"}, **other_stacks}
     file.write_text(yaml.safe_dump(settings, sort_keys=False))
 
 

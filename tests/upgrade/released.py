@@ -9,9 +9,11 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 #: The releases that users have settings, state, scripts and programs for, oldest first.
-RELEASES = ("7ecccf1", "eb5a9b3", "be4050ab")
+RELEASES = ("7ecccf1", "eb5a9b3", "be4050ab", "2c39fd64")
 #: These have the faulty `storage_dump`, and a lab that can only emulate Proxmox VE 8.4.
 EARLY = RELEASES[:2]
+#: In these, nodes have no name label and data has no home. The upgrade adds both.
+WITHOUT_HOMES = RELEASES[:3]
 #: The release that ``record/`` was recorded from.
 REVISION = RELEASES[0]
 ROOT = Path(__file__).parents[2]
