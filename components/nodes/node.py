@@ -11,6 +11,7 @@ import pulumi
 from proxmox_swarm.components.features import FEATURES
 from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Machine, Resources
+from proxmox_swarm.components.nodes.manager_change import ManagerChange
 from proxmox_swarm.providers.nodes.host_state import HostState
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.swarm.restored_state import RestoredState
@@ -28,6 +29,7 @@ class SwarmNode(FeatureNode):
         parent: The parent of the node's resources.
         managers: The SSH login of each manager.
         established: Whether the swarm exists already.
+        change: The run's change of managers, if any.
         replaced_engine: The installed Docker Engine version, if this run upgrades it.
         fact_labels: The labels that the node's label rules produced when the program read its facts.
     """
@@ -41,11 +43,15 @@ class SwarmNode(FeatureNode):
         managers: list[dict[str, pulumi.Input[str]]],
         *,
         established: bool,
+        change: ManagerChange | None = None,
         replaced_engine: str | None = None,
         fact_labels: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__(machine, parent, managers, established=established)
-        self.is_only_manager = self.spec.role == "manager" and len(managers) == 1
+        is_alone = self.spec.role == "manager" and len(managers) == 1
+        #: Whether the node gets the Raft state from the former managers, and is the only manager after this run.
+        self._takes_over = is_alone and change is not None and change.keeps_no_manager
+        self.is_only_manager = is_alone and not self._takes_over
         #: The resources that may install packages after the join. Wait for them: apt serves one caller at a time.
         self.installing: Resources = []
         self._replaced_engine = replaced_engine
@@ -56,15 +62,7 @@ class SwarmNode(FeatureNode):
     def declare_machine(self, after: Resources) -> None:
         """Declare the machine. For the only manager, first declare the resource that saves the Raft state."""
         if self.is_only_manager and not self.machine.shared:
-            self._saved = SavedState(
-                self.name,
-                at=self.address,
-                data_path=self._data_path,
-                rebuilt_for=self.machine.replace_trigger,
-                established=self.established,
-                proxmox=self.machine.control,
-                opts=pulumi.ResourceOptions(parent=self.parent),
-            )
+            self._saved = self._save_state([], established=self.established)
         self.machine.declare(after, first=[self._saved] if self._saved else [])
 
     def configure_host(self, after: Resources) -> None:
@@ -110,16 +108,7 @@ class SwarmNode(FeatureNode):
         if self._saved is None:
             return after
         # The restore comes last, because the swarm starts its tasks as soon as it has its Raft state.
-        restored = RestoredState(
-            self.name,
-            at=self.address,
-            machine=self.machine.id,
-            copy_id=self._saved.copy_id,
-            deadlines=self.settings.deadlines.plain(),
-            proxmox=self.machine.control,
-            opts=pulumi.ResourceOptions(parent=self.parent, depends_on=list(after), delete_before_replace=True),
-        )
-        return [*after, restored]
+        return [*after, self._restore_state(self._saved, after)]
 
     def join(self, cluster_id: pulumi.Input[str], opts: pulumi.ResourceOptions) -> Member:
         """Declare the membership and the host features that follow it. The node's ``MemberGroup`` calls this."""
@@ -152,7 +141,33 @@ class SwarmNode(FeatureNode):
             opts=opts,
         )
         self.installing = self._declare_features("after_join", [self.member])
+        if self._takes_over and not machine.shared:
+            # They have nothing to do in this run. Without them, the next preview would not be empty.
+            saved = self._save_state([self.member], established=False)
+            self._restore_state(saved, [saved])
         return self.member
+
+    def _save_state(self, after: Resources, *, established: bool) -> SavedState:
+        return SavedState(
+            self.name,
+            at=self.address,
+            data_path=self._data_path,
+            rebuilt_for=self.machine.replace_trigger,
+            established=established,
+            proxmox=self.machine.control,
+            opts=pulumi.ResourceOptions(parent=self.parent, depends_on=list(after)),
+        )
+
+    def _restore_state(self, saved: SavedState, after: Resources) -> RestoredState:
+        return RestoredState(
+            self.name,
+            at=self.address,
+            machine=self.machine.id,
+            copy_id=saved.copy_id,
+            deadlines=self.settings.deadlines.plain(),
+            proxmox=self.machine.control,
+            opts=pulumi.ResourceOptions(parent=self.parent, depends_on=list(after), delete_before_replace=True),
+        )
 
     def _declare_features(self, phase: Literal["before_join", "after_join"], after: Resources) -> Resources:
         """Declare the host features of one phase. Each feature waits for the previous features."""

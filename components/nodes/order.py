@@ -7,7 +7,7 @@ depends on the previous member, a replacement of all machines becomes a rolling 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Collection, Container, Iterable, Sequence
 from itertools import pairwise
 
 from proxmox_swarm.components.machines.base import Lane, Machine
@@ -41,15 +41,19 @@ def rolling(
     existing: Container[str] | None = None,
     last: Sequence[str] = (),
     file_servers: Container[str] = (),
+    former_managers: Collection[str] = (),
 ) -> Order:
     """Return the order of later runs: managers, then workers, then the managers in ``last`` (for an engine upgrade).
 
     The nodes in ``first`` come first within their role. Rebuilding an unhealthy manager does not risk the quorum, but
     rebuilding a healthy manager while another is down does. The ``file_servers`` store replicas of the same files, so
     they also wait for each other.
+
+    In a change of managers, the ``former_managers`` come last within their role: a manager is rebuilt after its new
+    peers have joined, and demoted after the workers have recorded its successors. The only manager always does.
     """
-    rank = {name: index for index, name in enumerate(first)}
-    ranked = sorted(machines, key=lambda machine: rank.get(machine.node.name, len(rank)))
+    rank = {name: index for index, name in enumerate(first) if [name] != list(former_managers)}
+    ranked = sorted(machines, key=lambda m: (rank.get(m.node.name, len(first)), m.node.name in former_managers))
     managers = [m.node.name for m in ranked if m.node.role == "manager" and m.node.name not in last]
     workers = WorkerPool.rolling_order([m for m in ranked if m.node.role == "worker"], unavailable, existing)
     order = ManagerQuorum.rolling_order(managers)

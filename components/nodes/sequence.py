@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 import pulumi
 
@@ -11,6 +11,7 @@ from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.nodes.node import SwarmNode
 from proxmox_swarm.components.nodes.offline_node import OfflineNode
 from proxmox_swarm.components.worker_pool import WorkerPool
+from proxmox_swarm.providers.base.inputs import Address
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.settings.model import Settings
 
@@ -20,8 +21,14 @@ class NodeSequence:
 
     quorum: ManagerQuorum
 
-    def __init__(self, settings: Settings, nodes: Mapping[str, SwarmNode], parent: pulumi.Resource) -> None:
-        self.settings, self.nodes, self._parent = settings, nodes, parent
+    def __init__(
+        self,
+        settings: Settings,
+        nodes: Mapping[str, SwarmNode],
+        parent: pulumi.Resource,
+        former: Iterable[Address] = (),
+    ) -> None:
+        self.settings, self.nodes, self._parent, self._former = settings, nodes, parent, list(former)
         self.members: dict[str, Member] = {}
         self.pools: dict[str, WorkerPool] = {}
 
@@ -73,7 +80,7 @@ class NodeSequence:
     def _declare_quorum(self, after: Resources) -> None:
         opts = pulumi.ResourceOptions(parent=self._parent)
         managers = [self.nodes[spec.name].address for spec in self.settings.managers]
-        self.quorum = ManagerQuorum("managers", self.settings, managers, after, opts)
+        self.quorum = ManagerQuorum("managers", self.settings, managers, after, opts, former=self._former)
         for pool in dict.fromkeys(node.pool for node in self.settings.workers):
             self.pools[pool] = WorkerPool(pool, self.quorum.cluster, opts)
 

@@ -15,7 +15,7 @@ from pulumi import Input
 from proxmox_swarm.common.effects import Effect, Impact, record
 from proxmox_swarm.host.locate import Leads, locate, locate_all
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base import logins, provider_run
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown
 
 if TYPE_CHECKING:
@@ -70,13 +70,13 @@ def targets(entries: Iterable[Props]) -> list[Target]:
 
 
 def leaving_managers(props: Props) -> list[Target]:
-    """Return the recorded managers whose name and address match no declared manager."""
+    """Return the recorded and former managers whose name and address match no declared manager."""
     declared = provider_run.current.declared.managers
     if declared is None:
         return []
     return [
         manager
-        for manager in targets(props["managers"])
+        for manager in targets(logins.of_managers(props))
         if manager.node not in declared and manager.declared.address not in declared.values()
     ]
 
@@ -101,7 +101,7 @@ def swarm_of(props: Props) -> Swarm:
     """Return the swarm that a resource's ``managers`` and ``cluster_id`` identify."""
     from proxmox_swarm.swarm.engine.managers import Swarm
 
-    return Swarm(targets(props["managers"]), props["cluster_id"])
+    return Swarm(targets(logins.of_managers(props)), props["cluster_id"])
 
 
 def inputs_of(outputs: Props, declaration: type, *more: str) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Keep the recorded address, user, port and key of existing hosts current.
+"""Keep the recorded logins current: the address, user, port and key of existing hosts, and the list of managers.
 
 Refresh and delete get only a resource's outputs, and Pulumi keeps the outputs when a diff finds no change. A changed login
 must therefore be a change of every resource that records it. If nothing else changed, the update only records the login.
@@ -26,13 +26,35 @@ def declare(props: Props) -> None:
     provider_run.current.declared.logins[props["node"]] = {key: props.get(key) for key in _LOGIN}
 
 
+def declare_managers(props: Props) -> None:
+    """Record the managers of a resource's swarm, for the deletes of resources that have recorded other managers."""
+    if props.get("cluster_id") and (known := [entry for entry in _entries(props, "managers") if not is_unknown(entry)]):
+        provider_run.current.declared.manager_logins[str(props["cluster_id"])] = known
+
+
+def of_managers(props: Props) -> list[Props]:
+    """Return the login of every node that may be a manager now: a resource's own, the declared and the former managers.
+
+    While a run changes the managers, each of these lists alone may have only workers, or machines that do not exist.
+    """
+    declared = provider_run.current.declared
+    of_swarm = declared.manager_logins.get(str(props.get("cluster_id")), ())
+    found: dict[tuple[str, str], Props] = {}
+    for entry in (*_entries(props, "managers"), *of_swarm, *declared.former_managers):
+        found.setdefault(_place(entry), entry)
+    return list(found.values())
+
+
 def changed(olds: Props, news: Props) -> list[str]:
-    """Return the names of the properties in which the login of an existing host has changed."""
+    """Return the names of the properties with a changed login of an existing host, or without any recorded manager."""
     keys = _differing(olds, news)
     for key in _LISTS:
         recorded = {old.get("node"): old for old in _entries(olds, key)}
         if any(_differing(recorded.get(new.get("node"), {}), new) for new in _entries(news, key)):
             keys.append(key)
+    before, after = ({*map(_place, _entries(props, "managers"))} for props in (olds, news))
+    if before and after and before.isdisjoint(after) and "managers" not in keys:
+        keys.append("managers")
     return keys
 
 
@@ -55,7 +77,11 @@ def _differing(old: Props, new: Props) -> list[str]:
 
 def _entries(props: Props, key: str) -> list[Props]:
     value = props.get(key)
-    return [entry for entry in value if isinstance(entry, Mapping)] if isinstance(value, list) else []
+    return [entry for entry in value if isinstance(entry, Mapping)] if isinstance(value, list | tuple) else []
+
+
+def _place(login: Props) -> tuple[str, str]:
+    return str(login.get("node")), str(login.get("address"))
 
 
 def update_key(provider: object, id_: str, news: Props) -> bytes:

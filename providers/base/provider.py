@@ -70,6 +70,7 @@ class Provider(ResourceProvider, Generic[P]):
     @final
     def check(self, olds: Props, news: Props) -> CheckResult:
         """Dispatch a check."""
+        logins.declare_managers(news)
         return self.on_check(self.load(olds), self.load(news))
 
     @final

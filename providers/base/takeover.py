@@ -51,5 +51,4 @@ def is_new(kind: str, name: str, olds: Props) -> bool:
 
 
 def _known_managers(props: Props) -> list[Props]:
-    listed = props.get("managers")
-    return [manager for manager in listed if not is_unknown(manager)] if isinstance(listed, list) else []
+    return [manager for manager in logins.of_managers(props) if not is_unknown(manager)]

@@ -12,7 +12,7 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import CommandFailed, HostError, OperationError, Unreachable
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base import logins, provider_run
 from proxmox_swarm.providers.base.inputs import (
     CONNECT_TIMEOUT,
     OnNode,
@@ -214,6 +214,7 @@ def _apply(
     timeout = props["deadlines"]["boot"]
     renewing = props.get("replaced_engine") and not first
     shared = bool(props.get("shared"))
+    in_swarm = {**props, "managers": logins.of_managers(props)}
 
     def install() -> None:
         say(props["node"], "installing Docker")
@@ -224,12 +225,17 @@ def _apply(
         if disk:
             former = former_mount if former_mount != disk["mount"] else None
             drained.mount(
-                ssh, props, disk, former, leaving, timeout=drained.DISK_TIMEOUT if first else drained.HOT_PLUG_TIMEOUT
+                ssh,
+                in_swarm,
+                disk,
+                former,
+                leaving,
+                timeout=drained.DISK_TIMEOUT if first else drained.HOT_PLUG_TIMEOUT,
             )
         if renewing:
             if new_repository:
                 docker_install.set_repository(ssh, mirror, timeout=timeout)
-            actual = drained.upgrade_engine(ssh, props, _spec(props), leaving)
+            actual = drained.upgrade_engine(ssh, in_swarm, _spec(props), leaving)
         elif first and props["adopted"] and not shared:
             actual = host_state.adopt(ssh, _spec(props), install=install)
         else:
@@ -238,7 +244,7 @@ def _apply(
                 _spec(props),
                 install=install,
                 first=first,
-                around_restart=lambda restart: drained.with_node_drained(props, restart, leaving),
+                around_restart=lambda restart: drained.with_node_drained(in_swarm, restart, leaving),
             )
         if deferred := actual.pop(host_state.DEFERRED, None):
             waiting = ", ".join(deferred)

@@ -29,8 +29,12 @@ class Init(TypedDict):
 
 
 class State(InSwarm[str]):
-    """The inputs and outputs. ``init_host`` is the existing host that the swarm was initialised on."""
+    """The inputs and outputs. ``init_host`` is the existing host that the swarm was initialised on.
 
+    ``former`` has the managers before a run that changes them. The swarm's other resources are checked after this one.
+    """
+
+    former: NotRequired[list[dict[str, str]] | None]
     init: Init
     join_timeout: int
     verdict: str
@@ -44,7 +48,8 @@ class ClusterProvider(Provider[State]):
     watched = ("managers", "verdict")
 
     def on_check(self, olds: State, news: State) -> CheckResult:
-        """Announce the takeover of a swarm that is not in the state."""
+        """Record the former managers for the run, and announce the takeover of a swarm that is not in the state."""
+        provider_run.current.declared.former_managers = news.get("former") or ()
         if not olds and (swarm := takeover.find_swarm(news)):
             text = f"taken over: the managers are already in swarm {swarm.id[:4]}"
             announce(Effect("swarm", "", Impact.CHANGE, text, Topic.TAKEOVER))
@@ -72,11 +77,12 @@ class ClusterProvider(Provider[State]):
         """
         from proxmox_swarm.swarm.cluster import bootstrap
 
-        view = bootstrap.read_cluster(swarm_of({**props, "cluster_id": id_}))
+        managers = [*props["managers"], *(props.get("former") or ())]  # The last run may have been interrupted.
+        view = bootstrap.read_cluster(swarm_of({"managers": managers, "cluster_id": id_}))
         return ReadResult(id_, _outputs(props, id_, "ok" if view.verdict == "locked" else view.verdict))
 
     def on_update(self, id_: str, olds: State, news: State) -> UpdateResult:
-        """Record the currently declared managers. They must be in the same swarm, or locked until ``Autolock`` runs."""
+        """Record the declared managers. A declared or former manager must respond, or be locked until ``Autolock`` runs."""
         from proxmox_swarm.swarm.cluster import bootstrap
 
         swarm = swarm_of({**news, "cluster_id": id_})
@@ -126,10 +132,11 @@ class Cluster(Resource, module="swarm", name="Cluster"):
         *,
         managers: Sequence[Address],
         join_timeout: int,
+        former: Sequence[Address] = (),
         opts: pulumi.ResourceOptions | None = None,
         **init: Unpack[Init],
     ) -> None:
-        inputs = {"managers": managers, "init": init, "join_timeout": join_timeout}
+        inputs = {"managers": managers, "former": list(former) or None, "init": init, "join_timeout": join_timeout}
         super().__init__(ClusterProvider(), name, {**inputs, "verdict": "ok", "cluster_id": None}, opts)
         # Both have the same value, but in a preview that updates the cluster only the resource ID stays known.
         self.cluster_id = self.id

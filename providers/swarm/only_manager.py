@@ -21,12 +21,17 @@ NOTHING_TO_KEEP = "its machine is replaced; it has no swarm state to keep"
 
 def is_only_manager(member: Props) -> bool:
     """Return whether a recorded member is, or will be, the only manager. False for an existing host: it is not rebuilt."""
-    if member.get("shared"):
+    if member.get("shared") or is_handed_over():
         return False
     node = member["node"]
     declared = provider_run.current.only_manager
     alone = [manager["node"] for manager in member["managers"]] == [node]
     return member["role"] == "manager" and (alone or (declared is not None and declared.node == node))
+
+
+def is_handed_over() -> bool:
+    """Return whether this run changes the managers. A manager is then rebuilt like any other, or refused as the last one."""
+    return bool(provider_run.current.declared.former_managers)
 
 
 def forget_used_copy(copy_id: str) -> None:
@@ -68,8 +73,8 @@ def address_change_error(recorded: Props, before: str, after: str) -> RebuildRef
     return _refusal(
         recorded,
         f"its address would change from {before} to {after}, but the swarm's state and the workers use the old address",
-        "Restore the address. To move the swarm, add a second manager at the new address, with guards: "
-        "{evenManagers: true}; then remove the old manager with the next `up`.",
+        "Restore the address. To move the swarm, declare another node as the manager, and make this node a worker or "
+        "remove it.",
     )
 
 

@@ -41,7 +41,7 @@ class RestoredStateProvider(Provider[State]):
 
     def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
         """Compare the inputs. Raises RebuildRefused before Pulumi deletes a VM that has the only copy of the Raft state."""
-        if is_unknown(news.get("machine")):
+        if is_unknown(news.get("machine")) and not only_manager.is_handed_over():
             only_manager.forget_used_copy(olds["copy_id"])
             only_manager.require_saved(olds)
         return super().on_diff(_id, olds, news)

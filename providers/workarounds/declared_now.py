@@ -9,7 +9,7 @@ checked. A ``destroy`` checks nothing, so nothing is declared.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -20,6 +20,10 @@ class Declarations:
 
     #: The managers' addresses by name. None in a ``destroy``, and with ``--target``, where Pulumi checks only the targets.
     managers: dict[str, str] | None = None
+    #: The logins of the declared managers, by swarm ID. A project that only deploys to a swarm has them too.
+    manager_logins: dict[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
+    #: The logins of the managers in the state, if this run changes which nodes are managers.
+    former_managers: Sequence[Mapping[str, Any]] = ()
     #: The declared nodes. A rebuild deletes a node's resources before the node's member is checked.
     members: set[str] = field(default_factory=set)
     #: The login of each existing host, by node.

@@ -21,7 +21,7 @@ def examine(settings: Settings, recorded: State) -> Iterator[Finding]:
         return
     if settings.vms and recorded.proxmox_hosts <= settings.proxmox.hosts.keys():
         yield from vms.moved_data_disks(settings, recorded)
-    yield from managers.all_replaced(settings, recorded)
+    yield from managers.unsafe_plan(settings, recorded)
     yield from host_admission.changed_identities(settings, recorded)
 
 

@@ -56,11 +56,15 @@ def _vms(change: Change) -> Iterable[Finding]:
 
 def _data_disks_and_managers(change: Change) -> Iterator[Finding]:
     yield from vms.moved_data_disks(change.settings, change.recorded)
-    yield from managers.all_replaced(change.settings, change.recorded)
+    yield from managers.unsafe_plan(change.settings, change.recorded)
 
 
 def _host_logins(change: Change) -> Iterable[Finding]:
     return host_logins.examine(change.settings, change.recorded, change.run.excluded)
+
+
+def _working_manager(change: Change) -> Iterable[Finding]:
+    return managers.no_handover(change.settings, change.recorded)
 
 
 def _host_admission(change: Change) -> Iterable[Finding]:
@@ -99,6 +103,7 @@ STAGES: Sequence[Stage] = (
     _vms,
     _data_disks_and_managers,
     _host_logins,
+    _working_manager,
     _host_admission,
     _state_edits,
 )

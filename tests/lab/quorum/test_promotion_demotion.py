@@ -11,7 +11,7 @@ import pytest
 
 from proxmox_swarm.lab import Lab
 from tests.lab.project import ADDRESS, MANAGERS, VM_ID, Project
-from tests.lab.support import SETTLE, assert_healthy, until
+from tests.lab.support import SETTLE, assert_healthy, errors, until
 from tests.lab.watch import QuorumWatch
 
 #: Each manager has a worker on the same Proxmox VE host, so that the two can swap roles.
@@ -251,7 +251,7 @@ def _preview_error(swarm: Project) -> str:
     """Run a preview that must fail, and return its error line."""
     done = swarm.pulumi("preview", "--stack", "lab", check=False)
     assert done.returncode != 0, done.stdout
-    return next(line for line in (done.stdout + done.stderr).splitlines() if "has a problem" in line)
+    return errors(done.stdout + done.stderr)[0]
 
 
 def _await_unreachable(swarm: Project, name: str) -> None:

@@ -142,12 +142,6 @@ def moved_data_disk(swarm, command):
     swarm.assert_refuses(command, WORKER, WORKERS_HOST, "data: 0")
 
 
-def only_manager_swapped(swarm, command):
-    new = {"pool": "app", "host": "pve03", "id": 4109, "ip": 39}
-    swarm.declare(nodes={MANAGER: {"role": "worker"}, "docker-app-9": new}, guards={"fewerManagers": True})
-    swarm.assert_refuses(command, MANAGER, "docker-app-9", "evenManagers")
-
-
 def failed_rebuild_undone(swarm, command):
     config = f"nodes/{WORKERS_HOST}/qemu/{VM_ID[WORKER]}/config"
     swarm.as_root("PUT", config, "protection=1")
@@ -172,7 +166,6 @@ SCENARIOS = [
     ha_without_shared_storage,
     protected_data_disk,
     moved_data_disk,
-    only_manager_swapped,
     failed_rebuild_undone,
 ]
 

@@ -236,13 +236,12 @@ def test_moving_a_data_disk_is_refused(change):
     )
 
 
-def test_replacing_all_managers_with_new_nodes_is_refused():
+def test_replacing_three_managers_with_one_needs_the_guard():
     guards = {"fewerManagers": True}
     demoted = {f"docker-app-{number}": {"role": "worker"} for number in (1, 2, 3)}
     new = {"new": {"pool": "app", "host": "pve03", "id": 4109, "ip": 39}}
-    assert_one_line_mentions(
-        refusal_without_proxmox(declared({**demoted, **new}, guards=guards), prepared=True), "new", "docker-app-1"
-    )
+    assert_one_line_mentions(refusal_without_proxmox(declared({**demoted, **new})), "fewerManagers", "docker-app-1")
+    assert refusal_without_proxmox(declared({**demoted, **new}, guards=guards)) == []
     assert refusal_without_proxmox(declared({**demoted, WITHOUT_DISK: {"role": "manager"}}, guards=guards)) == []
 
 

@@ -14,21 +14,16 @@ from proxmox_swarm.swarm.quorum.majority import majority
 def objections(recorded: Mapping[str, str], wanted: Mapping[str, str], *, fewer: bool = False) -> Iterator[str]:
     """Yield each reason to refuse a change of managers, with steps that would work. A safe plan yields nothing.
 
-    ``recorded`` and ``wanted`` map manager names to addresses, which are "" if unknown. ``fewer`` allows the removal of
-    a majority of the managers, one at a time. Changing several managers' addresses at once is always refused.
+    ``recorded`` and ``wanted`` map manager names to addresses, which are "" if unknown. ``fewer`` allows a smaller number
+    of managers even if a majority leaves. Replacing managers needs no permission, because their successors join first.
+    Changing several managers' addresses at once is always refused.
     """
     removed = [name for name in recorded if name not in wanted]
-    if recorded and wanted and len(removed) >= majority(len(recorded)) and not fewer:
-        several = len(removed) > 1
-        cause = (
-            f"{len(removed)} of the {len(recorded)} managers would be removed or demoted ({', '.join(removed)}), "
-            "which is a majority"
-            if len(recorded) > 1
-            else f"the only manager would be removed or demoted ({removed[0]})"
-        )
+    if 0 < len(wanted) < len(recorded) and len(removed) >= majority(len(recorded)) and not fewer:
         yield (
-            f"{cause}. {_describe_steps(list(recorded), list(wanted))} Or set guards: {{fewerManagers: true}}"
-            f"{', and a single `up` removes them one at a time' if several else ' if that is intended'}."
+            f"{len(removed)} of the {len(recorded)} managers would be removed or demoted ({', '.join(removed)}), "
+            f"which is a majority. {_describe_steps(list(recorded), list(wanted))} Or set guards: "
+            "{fewerManagers: true}, and a single `up` removes them one at a time."
         )
     moved = [name for name, address in wanted.items() if recorded.get(name, address) != address]
     if len(moved) > 1:

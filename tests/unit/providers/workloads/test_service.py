@@ -118,7 +118,15 @@ def test_an_update_changes_the_written_output_and_a_refresh_does_not(swarm: Fake
         ({"auth": "new"}, []),
         ({"auth": ""}, None),
         ({"auth": UNKNOWN}, []),
-        ({"timeout": 90.0, "accept": 1.0, "managers": [manager(1)], "nodes": [manager(4)]}, None),
+        (
+            {
+                "timeout": 90.0,
+                "accept": 1.0,
+                "managers": [{**manager(1), "address": "10.0.0.1"}],
+                "nodes": [manager(4)],
+            },
+            None,
+        ),
         ({"cluster_id": UNKNOWN}, []),
         ({"managers": [manager(7)]}, []),
     ],

@@ -20,10 +20,10 @@ def addresses(names: str | list[str], network: int = 1) -> dict[str, str]:
 
 
 @given(managers, managers)
-def test_a_plan_is_refused_only_if_it_removes_a_majority_of_managers(recorded: list[str], wanted: list[str]) -> None:
+def test_a_plan_is_refused_only_if_a_majority_leaves_and_fewer_remain(recorded: list[str], wanted: list[str]) -> None:
     lost = len(set(recorded) - set(wanted))
     refused = list(objections(addresses(recorded), addresses(wanted)))
-    assert bool(refused) is (bool(recorded and wanted) and lost >= majority(len(recorded)))
+    assert bool(refused) is (0 < len(wanted) < len(recorded) and lost >= majority(len(recorded)))
     for reason in refused:
         assert all(name in reason for name in set(recorded) - set(wanted))
     assert list(objections(addresses(recorded), addresses(wanted), fewer=True)) == []
@@ -63,14 +63,13 @@ def test_changing_several_manager_addresses_is_refused_even_with_fewer_managers_
     ("recorded", "wanted", "removed", "expected"),
     [
         ("abc", "a", "b, c", ["b", "up", "c"]),
-        ("abc", "ade", "b, c", ["b", "d", "up", "c", "e"]),
+        ("abcde", "afg", "b, c, d, e", ["b", "f", "up", "d", "e"]),
         (
             "abcde",
             "a",
             "b, c, d, e",
             ["b", "c", "up", "d", "e"],
         ),
-        ("a", "b", "a", ["b", "up", "a"]),
     ],
 )
 def test_the_refusal_names_the_removed_managers_and_the_steps(
@@ -79,7 +78,7 @@ def test_the_refusal_names_the_removed_managers_and_the_steps(
     (reason,) = objections(addresses(recorded), addresses(wanted))
     assert f"({removed})" in reason
     golden.check(reason, *expected, "{fewerManagers: true}")
-    assert ("{evenManagers: true}" in reason) is (wanted != "ade")
+    assert ("{evenManagers: true}" in reason) is (wanted != "afg")
 
 
 def test_the_refusal_names_the_changed_addresses() -> None:
