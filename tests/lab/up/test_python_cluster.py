@@ -85,6 +85,7 @@ def example(site, tmp_path_factory):
         ROOT / "examples" / "cluster", example.project, ignore=shutil.ignore_patterns(".venv", "Pulumi.*.yaml")
     )
     (example.project / ".venv").symlink_to(ROOT / ".venv")
+    del example.environment["PULUMI_PYTHON_CMD"]
     example.edit(IN_LAB)
     example.pulumi("stack", "init", STACK)
     lab = yaml.safe_load((site.folder / "settings.yaml").read_text())
