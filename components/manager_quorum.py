@@ -10,6 +10,7 @@ import pulumi
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.components.machines.kinds import machine_for
 from proxmox_swarm.components.nodes.member_group import MemberGroup, Order
+from proxmox_swarm.providers.base.inputs import Address
 from proxmox_swarm.providers.swarm.autolock import Autolock
 from proxmox_swarm.providers.swarm.ca_rotation import CaRotation
 from proxmox_swarm.providers.swarm.cluster import Cluster
@@ -48,6 +49,7 @@ class ManagerQuorum(MemberGroup):
         managers: The SSH login of each manager: ``node``, ``address``, ``user`` and ``host_key``.
         ready: The resources that must be complete before the swarm is found or initialized.
         opts: The Pulumi resource options.
+        former: The SSH login of each manager in the state, if this run changes which nodes are managers.
     """
 
     #: The resource that unlocks locked managers. Everything that needs a quorum depends on it.
@@ -62,6 +64,8 @@ class ManagerQuorum(MemberGroup):
         managers: list[dict[str, pulumi.Input[str]]],
         ready: Resources,
         opts: pulumi.ResourceOptions | None = None,
+        *,
+        former: Sequence[Address] = (),
     ) -> None:
         super().__init__(Kind.MANAGER_QUORUM, name, opts)
         self._declared, self._managers = settings, managers
@@ -71,6 +75,7 @@ class ManagerQuorum(MemberGroup):
         self.cluster = Cluster(
             name,
             managers=managers,
+            former=former,
             address_pool=declared["address_pool"],
             subnet_size=cluster.subnet_size,
             data_path_port=cluster.data_path_port,

@@ -82,6 +82,7 @@ class ClusterNodes(pulumi.ComponentResource):
                 self,
                 self._managers,
                 established=plan.established,
+                change=plan.manager_change,
                 replaced_engine=plan.engines.replaced.get(name) if plan.engines else None,
                 fact_labels=plan.fact_labels.get(name),
             )
@@ -93,7 +94,7 @@ class ClusterNodes(pulumi.ComponentResource):
     def _declare_nodes_in_order(self) -> None:
         settings, plan = self.settings, self._plan
         machines = [node.machine for node in self._online.values()]
-        sequence = NodeSequence(settings, self._online, self)
+        sequence = NodeSequence(settings, self._online, self, plan.manager_change.former.values())
         if plan.established:
             turns = order.rolling(
                 machines,
@@ -102,6 +103,7 @@ class ClusterNodes(pulumi.ComponentResource):
                 existing=plan.existing_nodes,
                 last=plan.engines.managers_last if plan.engines else (),
                 file_servers=settings.file_servers,
+                former_managers=plan.manager_change.former,
             )
             sequence.roll(turns)
         else:

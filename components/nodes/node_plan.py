@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pulumi
 
 from proxmox_swarm.components.machines.base import Context
+from proxmox_swarm.components.nodes.manager_change import ManagerChange
 from proxmox_swarm.components.nodes.offline import Records
 
 if TYPE_CHECKING:
@@ -31,6 +32,8 @@ class NodePlan:
     excluded_nodes: Container[str] = ()
     #: The workers that are offline, each with its resources from the Pulumi state.
     offline: Mapping[str, Records] = field(default_factory=dict)
+    #: The change of managers that this run makes, if any.
+    manager_change: ManagerChange = field(default_factory=ManagerChange)
     #: The Docker Engine upgrade that this run performs, if any.
     engines: Upgrade | None = None
     #: The labels that each node's label rules produced.

@@ -10,7 +10,8 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, Resource
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.providers.base.inputs import Address, Addresses, OnNode, Props, log_in, say
+from proxmox_swarm.providers.base import logins
+from proxmox_swarm.providers.base.inputs import Address, Addresses, OnNode, Props, leaving_managers, log_in, say
 from proxmox_swarm.providers.nodes.host_feature import HostFeatureProvider
 from proxmox_swarm.providers.state_paths import state_name
 
@@ -53,7 +54,8 @@ class FirewallProvider(HostFeatureProvider[State]):
 
         if props.get("existing_host") and previous is None:
             _check_own_services(ssh, props)
-        leaving = {*_addresses(previous or props)} - {*_addresses(props)}
+        before = _addresses(previous) if previous else [manager.address for manager in leaving_managers(props)]
+        leaving = {*before} - {*_addresses(props)}
         firewall.apply(ssh, _rules(props), guests=sorted(leaving))
         say(props["node"], "firewall applied")
 
@@ -88,7 +90,7 @@ class FirewallProvider(HostFeatureProvider[State]):
         from proxmox_swarm.host.features import firewall
 
         created = super().on_create(props)
-        for manager in props.get("managers") or ():
+        for manager in logins.of_managers(props):
             try:
                 with log_in(manager) as ssh:
                     firewall.admit(ssh, props["nodes"][props["node"]])

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypedDict, Unpack
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.providers.base.inputs import S, say
+from proxmox_swarm.providers.base.inputs import S, leaving_managers, say
 from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
 
@@ -58,8 +58,9 @@ class VmFirewallProvider(Provider[State]):
     replacing = ("machine",)
 
     def on_create(self, props: State) -> CreateResult:
-        """Write the VM's firewall rules, before the node joins."""
-        _firewalls(props).put(*_declared_rules(props))
+        """Write the VM's firewall rules, before the node joins. It may join through a manager that this run removes."""
+        vm_id, rules, nodes = _declared_rules(props)
+        _firewalls(props).put(vm_id, rules, [*nodes, *(manager.address for manager in leaving_managers(props))])
         return CreateResult(props["node"], {**props})
 
     def on_read(self, id_: str, props: State) -> ReadResult:

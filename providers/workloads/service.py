@@ -98,9 +98,7 @@ class ServiceProvider(Provider[State]):
         stops_tasks = (
             "replicas" in changed and not is_unknown(news.get("replicas")) and _replicas(news) < _replicas(olds)
         )
-        replaces_tasks = stops_tasks or bool(
-            changed - service_spec.IN_PLACE - {"auth", "managers", "cluster_id", HOMES}
-        )
+        replaces_tasks = stops_tasks or bool(changed - service_spec.IN_PLACE - {"auth", "cluster_id", HOMES})
         if replaces_tasks or "constraints" in changed or _may_renew(olds):
             service_data.announce_change(olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds))
         return super().on_diff(_id, olds, news)
@@ -109,13 +107,12 @@ class ServiceProvider(Provider[State]):
         return {key for key in self.watching(olds, news) if self._differs(key, olds, news)}
 
     def watching(self, olds: State, news: State) -> Iterable[str]:
-        """Return the watched inputs: every spec field, plus ``managers`` if none of the recorded managers remains."""
+        """Return the watched inputs: every spec field, the networks and the homes."""
         ignored = {"replicas"} if labels.has_external_replicas(news) else set()
         fields = sorted({*olds, *news} - {*NON_SPEC_INPUTS, *OUTPUT_ONLY, *OF_ONE_RUN, PROVIDER_KEY} - ignored)
-        all_managers_changed = _manager_names(olds).isdisjoint(_manager_names(news))
         # A new registry login is applied without restarting tasks. Jobs are skipped, because they would run again.
         login = ["auth"] if news.get("auth") and not str(news.get("mode")).endswith("-job") else []
-        return [*fields, "cluster_id", "network_ids", HOMES, *login, *(["managers"] if all_managers_changed else [])]
+        return [*fields, "cluster_id", "network_ids", HOMES, *login]
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == HOMES:
@@ -206,10 +203,6 @@ def _may_renew(olds: State) -> bool:
     """Return whether the last deployment failed, so that a corrected image under the same tag may repair the service."""
     last = _last_deployment(olds)
     return bool(olds.get("trouble")) and not (last.get("outcome") or last.get("running"))
-
-
-def _manager_names(props: Props) -> set[str]:
-    return {manager["node"] for manager in props.get("managers") or ()}
 
 
 def _is_network_replaced(olds: State, news: State) -> bool:
