@@ -143,7 +143,9 @@ def test_a_new_pool_joins_a_token_rotates_and_a_secret_output_reaches_a_containe
     example.up()
     assert example.nodes(MANAGER).keys() == {"manager-1", "app-1", "batch-1"}
     assert example.ssh(MANAGER, "docker swarm join-token -q worker") != token
-    assert example.ssh(WORKER, "docker exec $(docker ps -qf name=shop_db) printenv PASSWORD") == "from-the-database\n"
+    assert (
+        example.ssh(WORKER, "docker exec $(docker ps -qf name=shop_db) sh -c 'echo $PASSWORD'") == "from-the-database\n"
+    )
     assert "from-the-database" not in json.dumps(example.state(STACK))
     assert example.changes() == {}
 
