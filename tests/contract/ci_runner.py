@@ -29,8 +29,11 @@ def runner_environment(home):
     }
 
 
-def run_job(kind, name, workspace, machine, secrets, stack="prod"):
-    """The job's last step, or the first that fails. ``machine`` is the runner's environment with the forge's variables."""
+def run_job(kind, name, workspace, machine, secrets, stack="prod", without=None):
+    """The job's last step, or the first that fails. ``machine`` is the runner's environment with the forge's variables.
+
+    ``without`` names a step to leave out. GitLab's jobs have no steps.
+    """
     workflow = yaml.safe_load((workspace / file_of(kind, name)).read_text())
     if kind == "gitlab":
         # One shell runs all lines, and every job gets all of the project's variables.
@@ -50,7 +53,7 @@ def run_job(kind, name, workspace, machine, secrets, stack="prod"):
         return secrets.get(key, "") if scope == "secrets" else context[match[1]]
 
     job = workflow["jobs"][name]
-    for step in (step for step in job["steps"] if "run" in step):
+    for step in (step for step in job["steps"] if "run" in step and step["name"] != without):
         step_env = {key: re.sub(r"\$\{\{ (\S+) }}", value, text) for key, text in step.get("env", {}).items()}
         shell = ["sh" if "container" in job else "bash", "-e"]
         done = _shell(shell, step["run"], workspace / step.get("working-directory", ""), machine | step_env)

@@ -1,4 +1,7 @@
-"""Pull requests on a real Gitea. The workflow's shell steps run on the checkout that a runner would make."""
+"""Pull requests on a real Gitea. The workflow's shell steps run on the checkout that a runner would make.
+
+The jobs use this environment instead of installing one. test_ci_workflows.py runs the installation.
+"""
 
 import os
 import shutil
@@ -27,11 +30,14 @@ print(workflow.text(spec.Spec(spec.Forge.GITEA, layout, ("prod",), "swarm", None
 #: A program that can be deployed without a cluster: a resource for each file in `apps`.
 PROGRAM = """
 from pathlib import Path
-from pulumi.dynamic import CreateResult, Resource, ResourceProvider
+from pulumi.dynamic import CreateResult, DiffResult, Resource, ResourceProvider
 
 class Apps(ResourceProvider):
     def create(self, props):
         return CreateResult("id", props)
+
+    def diff(self, _id, old, new):
+        return DiffResult(changes=old["text"] != new["text"])
 
 class App(Resource, module="own", name="App"):
     pass
@@ -54,8 +60,7 @@ class Team:
         self.pulumi("stack", "init", "prod")
         git(self.project, "init", "-qb", "main")
         run(self.project, COMMAND, "init-ci", "gitea", "--runner", "swarm")
-        requirement = f"proxmox-swarm @ {wheel.build(folder).as_uri()}\n"
-        self.start = self.push({"requirements.txt": requirement, "__main__.py": PROGRAM, "apps/db": "1"}, "main")
+        self.start = self.push({"__main__.py": PROGRAM, "apps/db": "1"}, "main")
 
     def pulumi(self, *words):
         if not (self.project / ".venv").exists():
@@ -69,17 +74,14 @@ class Team:
 
     def plan(self, number):
         """Run the plan job in a new checkout, and return its result and the pull request's only comment."""
-        workspace, kept = self.folder / "workspace", self.folder / "kept"
+        workspace = self.folder / "workspace"
         ref, head = f"refs/pull/{number}/head", git(self.project, "rev-parse", "HEAD")
         gitea.eventually(lambda: head in git(self.project, "ls-remote", self.remote, ref), ref)
-        if workspace.exists():
-            (workspace / ".venv").rename(kept)  # so that only the first job installs every package
-            shutil.rmtree(workspace)
+        shutil.rmtree(workspace, ignore_errors=True)
         check_out(workspace, self.forge.remote, ref, self.forge.login)
-        if kept.exists():
-            kept.rename(workspace / ".venv")
+        (workspace / ".venv").symlink_to(sys.prefix)
         job = runner_environment(self.folder / "runner") | self.forge.environment(number, self.folder)
-        done = run_job("gitea", "plan", workspace, job, self.secrets)
+        done = run_job("gitea", "plan", workspace, job, self.secrets, without="Install proxmox-swarm")
         comments = [comment["body"] for comment in self.forge.call("GET", f"issues/{number}/comments")]
         assert len(comments) == 1, done.stdout
         assert self.forge.token not in done.stdout + comments[0] + (workspace / ".git/config").read_text()
