@@ -50,7 +50,7 @@ class SwarmNode(FeatureNode):
         super().__init__(machine, parent, managers, established=established)
         is_alone = self.spec.role == "manager" and len(managers) == 1
         #: Whether the node gets the Raft state from the former managers, and is the only manager after this run.
-        self._takes_over = is_alone and change is not None and change.keeps_no_manager
+        self._takes_over = is_alone and established and change is not None and change.keeps_no_manager
         self.is_only_manager = is_alone and not self._takes_over
         #: The resources that may install packages after the join. Wait for them: apt serves one caller at a time.
         self.installing: Resources = []

@@ -50,7 +50,7 @@ def settings_with(managers, rebuilt="", **more):
 )
 def test_new_managers_come_first_and_former_managers_last(before, after, rebuilt, order, saved_first):
     settings = settings_with(after, rebuilt, guards={"fewerManagers": True})
-    change = ManagerChange.of(settings, recorded(before))
+    change = checks.find_change(settings, recorded(before))
     unhealthy = [NAMES[before]] if len(before) == 1 else []  # which otherwise comes first
     plan = {"endpoint": settings.proxmox.endpoints[0], "established": True, "first": unhealthy}
     found = graph.run(lambda: SwarmCluster("lab", settings, manager_change=change, **plan))
@@ -67,7 +67,7 @@ def test_new_managers_come_first_and_former_managers_last(before, after, rebuilt
 
 
 def test_a_run_with_the_same_managers_has_no_change():
-    assert ManagerChange.of(settings_with("abc", rebuilt="a"), recorded("abc")) == ManagerChange()
+    assert checks.find_change(settings_with("abc", rebuilt="a"), recorded("abc")) == ManagerChange()
 
 
 def test_a_change_from_one_manager_lasts_until_its_run_has_ended():
@@ -75,7 +75,7 @@ def test_a_change_from_one_manager_lasts_until_its_run_has_ended():
     interrupted = recorded("abc")
     urn = interrupted.cluster.urn.replace(Kind.CLUSTER, Kind.RESTORED_STATE)
     interrupted.deployment["resources"].append({"urn": urn, "type": Kind.RESTORED_STATE, "outputs": {}})
-    assert list(ManagerChange.of(settings_with("abc", rebuilt="a"), interrupted).kept) == [NAMES["b"], NAMES["c"]]
+    assert list(checks.find_change(settings_with("abc", rebuilt="a"), interrupted).kept) == [NAMES["b"], NAMES["c"]]
 
 
 @pytest.mark.parametrize(

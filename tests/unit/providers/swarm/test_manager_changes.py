@@ -72,7 +72,7 @@ class Stack:
         managers = self._logins(_managers(nodes))
         former = [name for name, outputs in self.members.items() if outputs["declared"]["role"] == "manager"]
         was_alone = len(managers) > 1 and any(len(self.members[name]["managers"]) == 1 for name in former)
-        changes = was_alone or {*former} != {*_managers(nodes)}  # as in ManagerChange.of
+        changes = was_alone or {*former} != {*_managers(nodes)}  # as in the program's find_change
         news = cluster(managers=managers, former=self._logins(former) if changes else None)
         CLUSTER.check(self.cluster, news)
         if CLUSTER.diff(self.swarm.id, self.cluster, news).changes:
