@@ -24,10 +24,9 @@ from proxmox_swarm.components.features import glusterfs
 from proxmox_swarm.components.machines.kinds import find_endpoint
 from proxmox_swarm.components.machines.proxmox import rebuild, stale_uploads
 from proxmox_swarm.components.nodes import offline
-from proxmox_swarm.components.nodes.manager_change import ManagerChange
 from proxmox_swarm.components.nodes.node_plan import NodePlan
 from proxmox_swarm.components.planning import engine_upgrade, fact_labels, refresh_verdict, settings_record, ssh_keys
-from proxmox_swarm.components.planning.checks import node_events, stages
+from proxmox_swarm.components.planning.checks import managers, node_events, stages
 from proxmox_swarm.components.planning.last_up import read_last_up
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
@@ -118,7 +117,7 @@ def plan_nodes(facts: Facts, stacks: StackPlan, data_examined: Collection[str]) 
         update_first=run.first,
         excluded_nodes=run.excluded,
         offline=facts.offline_workers,
-        manager_change=ManagerChange.of(settings, state) if last.established else ManagerChange(),
+        manager_change=managers.find_change(settings, state),
         engines=engines,
         fact_labels=facts.labels,
         folders=glusterfs.folders(settings, stacks.planned.services),

@@ -9,7 +9,8 @@ UPGRADE = "upgrade"
 PACKAGE = "src/proxmox_swarm/"
 
 JOURNEYS = ["lab/journeys/*"]
-MEMBERS = ["lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
+HANDOVER = "lab/quorum/test_manager_handover"
+MEMBERS = [HANDOVER, "lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
 QUORUM = ["lab/quorum/*", "lab/nodes/test_node_*", "lab/nodes/test_engine_upgrade", "lab/lab/test_chaos"]
 DEPLOY, BUILD, REQUESTS = (f"lab/stacks/deploy/test_{name}" for name in ("deploy", "build", "requests"))
 FROM_COMPOSE = "lab/stacks/test_from_compose"
@@ -70,7 +71,7 @@ VIRTUAL_IP = ["lab/nodes/test_virtual_ip"]
 TUTORIAL = "lab/tutorial/test_tutorial"
 SETUP = ["lab/lab/test_setup*"]
 LAB = ["lab/lab/test_lab_*"]
-CI = ["contract/test_ci_workflows"]
+CI = ["contract/test_ci_workflows", "contract/test_gitea"]
 NODE_COMMANDS = ["lab/recovery/test_status*", "lab/nodes/test_system_update", "lab/up/test_first_up"]
 RECOVERY_COMMANDS = ["lab/recovery/*", "lab/up/test_repair", "lab/nodes/test_proxmox_host_offline"]
 SERVICE_COMMANDS = "lab/stacks/test_service_commands"
@@ -136,7 +137,7 @@ AREAS = {
     "project/new_project/": ["contract/test_wheel", "contract/test_tool_install", *CI, *SETUP, TUTORIAL],
     **{path: [TUTORIAL, FROM_COMPOSE] for path in ("project/catalog/", "operations/stacks/add", "cli/stacks_add")},
     "notices/": ["contract/test_alertmanager"],
-    "plan/": [TRANSITIONS, "lab/up/test_plan_*", "lab/hosts/test_plan_on_hosts", TUTORIAL],
+    "plan/": [*CI, TRANSITIONS, "lab/up/test_plan_*", "lab/hosts/test_plan_on_hosts", TUTORIAL],
     **dict.fromkeys(["runner/", "runner/operations/", "runner/scope/"], RUNNER),
     "state/": [*RUNNER, "lab/recovery/*", "lab/hosts/test_recovery_on_hosts", "lab/hosts/test_changing_addresses"],
     "components/planning/checks/": [*RUNS, DATA_LOSS, TUTORIAL, UPGRADE],
@@ -145,7 +146,7 @@ AREAS = {
     "components/node_command": ["contract/test_other_providers"],
     "components/node_ref": ["contract/test_other_providers"],
     **{
-        f"components/{folder}/": [*RUNS, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE]
+        f"components/{folder}/": [*RUNS, HANDOVER, SINGLE_MANAGER, "lab/quorum/test_rolling_update", UPGRADE]
         for folder in ("base", "nodes", "planning")
     },
     "components/arguments/": [PYTHON_CLUSTER, "contract/test_library", "lab/stacks/test_example_app"],
@@ -242,6 +243,7 @@ AREAS = {
     "providers/nodes/virtual_ip": VIRTUAL_IP,
     "providers/nodes/vm_firewall": FIREWALL,
     "providers/base/": [
+        HANDOVER,
         *RUNS,
         "lab/quorum/test_rolling_update",
         "lab/nodes/test_disks_in_files",

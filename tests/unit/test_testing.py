@@ -11,7 +11,6 @@ import pytest
 import proxmox_swarm as swarm
 from tests.unit.components.graph import ROOT
 from tests.unit.components.typed import IMAGE, KEY, compose, small
-from tests.unit.environment import clean_environment  # noqa: F401
 
 #: Pulumi's own way: one set_mocks for the module. Its mocks know nothing about the components.
 PLAIN_MOCKS = """

@@ -22,7 +22,6 @@ from proxmox_swarm.settings import load, read_stack_file, reference
 from tests import golden
 from tests.unit.components.graph import PROJECT, ROOT, SECRET, STACK, UNKNOWN, run, run_main
 from tests.unit.components.typed import IMAGE, KEY, Database, compose, shape, small
-from tests.unit.environment import clean_environment  # noqa: F401
 
 
 @pytest.fixture(autouse=True)

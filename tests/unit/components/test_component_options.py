@@ -9,7 +9,6 @@ from proxmox_swarm.proxmox import endpoint
 from tests import golden
 from tests.unit.components.graph import PROJECT, STACK, UNKNOWN, run
 from tests.unit.components.typed import Database, compose, small
-from tests.unit.environment import clean_environment  # noqa: F401
 
 TOP = f"urn:pulumi:{STACK}::{PROJECT}::"
 RECORDED = {
