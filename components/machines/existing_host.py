@@ -52,7 +52,7 @@ class ExistingHost(Machine):
         self.id = HostClaim(
             self.node.name,
             self.address,
-            stack=settings.marker,
+            stack=settings.host_marker,
             swarms=self._swarms,
             daemon=settings.docker.daemon,
             timeout=settings.deadlines.boot,

@@ -23,6 +23,7 @@ from proxmox_swarm.components.docker_stacks.volumes import StackChange
 from proxmox_swarm.components.features import glusterfs
 from proxmox_swarm.components.machines.kinds import find_endpoint
 from proxmox_swarm.components.machines.proxmox import rebuild, stale_uploads
+from proxmox_swarm.components.machines.proxmox.marker import with_marker
 from proxmox_swarm.components.nodes import offline
 from proxmox_swarm.components.nodes.node_plan import NodePlan
 from proxmox_swarm.components.planning import engine_upgrade, fact_labels, refresh_verdict, settings_record, ssh_keys
@@ -67,7 +68,8 @@ def gather_facts(settings: Settings) -> Facts:
     run = replace(run, excluded=(*run.excluded, *offline_workers))
     fact_labels.warn_of_leaders(settings)
     labels = fact_labels.find(settings, state, run.excluded)
-    return Facts(settings, state, run, offline_workers, labels, find_endpoint(settings))
+    endpoint = find_endpoint(settings)
+    return Facts(with_marker(settings, state, run, endpoint), state, run, offline_workers, labels, endpoint)
 
 
 def plan_stacks(facts: Facts) -> StackPlan:

@@ -34,6 +34,8 @@ class Inputs(TypedDict):
     addresses: list[str]
     endpoints: list[str]
     insecure: bool
+    #: The tag of the VMs. It is stored only if it is not PROJECT-STACK.
+    tag: NotRequired[str | None]
     adopted: NotRequired[dict[str, Any] | None]
     rebuilt: NotRequired[bool]
     discard: NotRequired[list[str] | None]
@@ -97,9 +99,13 @@ class ClaimProvider(Provider[State]):
                 f"the id, networks and addresses of {news['node']} cannot change, because its VM was imported. Restore "
                 "the old values, or raise the node's generation, which rebuilds the VM"
             )
-        # After a rename the marker still has the old name.
+        # After a rename of the node or the stack, the marker has the old name. A stack that takes it could import the VM.
         marker = olds.get("marker")
-        if marker and " node=" in marker and f" node={news['node']} " not in marker:
+        if (
+            marker
+            and " node=" in marker
+            and f"={news['project']} stack={news['stack']} node={news['node']} " not in marker
+        ):
             result.changes = True
         return result
 
@@ -220,7 +226,7 @@ def _refusal(text: str) -> Exception:
 def _marker(props: State, claim: str) -> ownership.Marker:
     from proxmox_swarm.proxmox import ownership
 
-    return ownership.Marker(project=props["project"], stack=props["stack"], node=props["node"], claim=claim)
+    return ownership.Marker(props["project"], props["stack"], props["node"], claim, props.get("tag"))
 
 
 def _client(props: State) -> client.Client:
@@ -239,5 +245,7 @@ class Claim(Resource, module="swarm", name="Claim"):
     def __init__(self, name: str, *, opts: pulumi.ResourceOptions | None = None, **inputs: Unpack[Inputs]) -> None:
         flags = {key: inputs.get(key) or None for key in ("rebuilt", "discard", "startup", "purge")}
         stack = {"project": pulumi.get_project(), "stack": pulumi.get_stack()}
+        if inputs.get("tag") == "-".join(stack.values()).lower():
+            del inputs["tag"]
         outputs = {"claim": None, "marker": None, "owner": OURS}
         super().__init__(ClaimProvider(), name, {**stack, **inputs, **flags, **outputs}, opts)

@@ -32,7 +32,7 @@ class HostClaimProvider(Provider[State]):
     """The provider of ``HostClaim``. The host's other resources depend on it, so it is created first and deleted last."""
 
     __module__ = state_name(__name__)
-    watched = ("host_key", "may_be_offline")
+    watched = ("host_key", "may_be_offline", "stack")
 
     def on_check(self, _olds: State, news: State) -> CheckResult:
         """Remember the host's login for this run's deletes."""
@@ -45,9 +45,16 @@ class HostClaimProvider(Provider[State]):
         return CreateResult(props["node"], {**props})
 
     def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
-        """Check a host with a changed host key like a new host, because it may have been reinstalled."""
+        """Check a host with a changed host key like a new host, because it may have been reinstalled.
+
+        After a rename of the stack, record the new name, so that a stack that takes the old name cannot use the host.
+        """
+        from proxmox_swarm.host import claim
+
         if olds["host_key"] != news["host_key"]:
             _claim(news)
+        elif olds["stack"] != news["stack"]:
+            claim.record(log_in(news), news["stack"])
         return UpdateResult({**news})
 
     def on_delete(self, _id: str, props: State) -> None:

@@ -25,8 +25,7 @@ def examine(
     """Return the findings of the hosts, and of the VMs and disks of the nodes that are not ``excluded``."""
     homes = _home_hosts(settings, recorded)
     try:
-        endpoints = list(dict.fromkeys([endpoint, *settings.proxmox.endpoints]))
-        client = Client(endpoints, insecure=settings.proxmox.insecure)
+        client = _client(settings, endpoint)
         located = locate_vms(settings, client)
         used = {node.host for node in settings.vms.values()} | {vm.current_host for vm in recorded.vms.values()}
         offline = unavailable_hosts(client, {*used, *homes.values(), *located.values()})
@@ -51,6 +50,21 @@ def examine(
             return [Finding.refusal(message)]
         return [Finding.note(f"could not check the Proxmox VE hosts, HA and privileges: {error}")]
     return [*found, *_disk_problems(settings, recorded, excluded, client, offline)]
+
+
+def tags_of_others(settings: Settings, endpoint: str) -> set[str]:
+    """Return the tags of all guests, except those that the settings import: the stack may have lost its state."""
+    imported = {node.vm_id for node in settings.vms.values() if node.adopted}
+    try:
+        return {
+            tag for guest in _client(settings, endpoint).guests() if guest.vm_id not in imported for tag in guest.tags
+        }
+    except ProxmoxError:  # `examine` reports it, and no VM can be created.
+        return set()
+
+
+def _client(settings: Settings, endpoint: str) -> Client:
+    return Client(list(dict.fromkeys([endpoint, *settings.proxmox.endpoints])), insecure=settings.proxmox.insecure)
 
 
 def _disk_problems(

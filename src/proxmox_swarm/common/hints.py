@@ -129,6 +129,18 @@ def not_up_yet(stack: str, missing: str = "cluster") -> str:
     return no_lab(problem) if stack == LAB else f"{problem}. Run `{up(stack)}` first"
 
 
+def after_rename(stack: str) -> str:
+    """Return the advice for a stack whose environment file may still have its former name, with a space, or else ""."""
+    home, declared = default_stack.config_home(), default_stack.declared()
+    unused = [file.stem for file in home.glob("*.env") if file.stem not in declared]
+    if not unused or (own := home / f"{stack}.env").exists():
+        return ""
+    former = unused[0] if len(unused) == 1 else "OLD"
+    return (
+        f"If you renamed the stack from {former}, run `{shlex.join(['mv', str(home / f'{former}.env'), str(own)])}`. "
+    )
+
+
 def command(stack: str, *words: str) -> str:
     """Return a ``proxmox-swarm`` command for a Pulumi stack."""
     if stack == LAB:

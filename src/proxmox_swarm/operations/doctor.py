@@ -26,6 +26,7 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
 from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
+from proxmox_swarm.state.marker import with_recorded
 from proxmox_swarm.swarm.backups.agents import REPORT_TIMEOUT, Agents
 from proxmox_swarm.swarm.cluster import quick_look
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -54,6 +55,7 @@ def findings(stack: str, project: Path) -> Iterator[Finding]:
     except CommandError as error:
         yield Finding("Pulumi's state", str(error))
     recorded = state or State()
+    settings = with_recorded(settings, recorded)
     yield from from_state.examine(settings, recorded)
     if settings.vms:
         renew = hints.for_lab("up") if stack == hints.LAB else hints.command(stack, "setup")

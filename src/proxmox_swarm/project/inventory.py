@@ -52,13 +52,15 @@ def last_known_inventory(stack: str, project: Path, warn: Callable[[str], None])
     except CommandError as error:
         if copy is None:
             raise error if isinstance(error, NewerState) else settings_error or error from None
-        deployed, written = copy
+        saved, written = copy
         when = f"{datetime.fromtimestamp(written, UTC):%Y-%m-%d %H:%M} UTC"
         warn(f"cannot read the Pulumi state, so the local copy from {when} is used: {brief(error)}")
-        return _inventory(stack, deployed, settings or error)
+        return _inventory(stack, saved, settings or error)
     local_copy.save(stack, project, deployed := Deployed.of(state))
-    if settings is None and isinstance(settings := _settings_or_error(stack, project, state), CommandError):
-        _warn_of_settings(settings, warn)
+    if settings is None:
+        settings = _settings_or_error(stack, project, state)
+        if isinstance(settings, CommandError):
+            _warn_of_settings(settings, warn)
     return _inventory(stack, deployed, settings)
 
 

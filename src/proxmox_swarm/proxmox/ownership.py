@@ -17,7 +17,6 @@ from typing import Any
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.finding import Finding
-from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.proxmox import hosts
 from proxmox_swarm.proxmox.api.client import Client, Guest, ProxmoxError, tags_of
 
@@ -42,19 +41,22 @@ class Marker:
     stack: str
     node: str
     claim: str
+    #: The VM's tag if it is not PROJECT-STACK, as after a rename of the stack. Otherwise None.
+    other_tag: str | None = None
 
     def __str__(self) -> str:
-        return f"proxmox-swarm project={self.project} stack={self.stack} node={self.node} claim={self.claim}"
+        tag = f" tag={self.other_tag}" if self.other_tag else ""
+        return f"proxmox-swarm project={self.project} stack={self.stack} node={self.node} claim={self.claim}{tag}"
 
     @property
     def tag(self) -> str:
         """The stack's VM tag."""
-        return marker_of(self.project, self.stack)
+        return self.other_tag or f"{self.project}-{self.stack}".lower()
 
     @classmethod
     def find(cls, description: str) -> Marker | None:
         """Return the marker in a VM's description, or None if it has no marker."""
-        match = re.search(r"proxmox-swarm project=(\S+) stack=(\S+) node=(\S+) claim=(\S+)", description)
+        match = re.search(r"proxmox-swarm project=(\S+) stack=(\S+) node=(\S+) claim=(\S+)(?: tag=(\S+))?", description)
         return cls(*match.groups()) if match else None
 
 
@@ -146,7 +148,7 @@ def check_free(
 
 
 def rename(client: Client, found: Inventory, marker: Marker, vm_ids: Sequence[int]) -> None:
-    """Write a renamed node's name into the marker of its VMs, keeping the rest of their notes. Raises ProxmoxError."""
+    """Write the new name of a node or stack into its VMs' marker, keeping the rest of their notes. Raises ProxmoxError."""
     for guest in filter(None, map(found.by_id, vm_ids)):
         current = found.marker(guest)
         if current is not None and current.claim == marker.claim and current != marker:

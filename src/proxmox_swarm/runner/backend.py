@@ -78,7 +78,8 @@ def require_backend_of_existing(stack: str, project: Path) -> None:
 
 def _missing_state(stack: str, reason: str) -> CommandError:
     return CommandError(
-        f"Pulumi.{stack}.yaml belongs to an existing state, but {reason}. Set PULUMI_BACKEND_URL and "
+        f"Pulumi.{stack}.yaml belongs to an existing state, but {reason}. {hints.after_rename(stack)}"
+        "Set PULUMI_BACKEND_URL and "
         f"PULUMI_CONFIG_PASSPHRASE_FILE in {environment_file(stack)} (NAME=value, mode 0600) to that state's backend "
         "and passphrase, then run this again. If the state is lost, set a new backend and the old passphrase, and run "
         f"`{hints.command(stack, 'restore', 'FILE')}`, or `{hints.pulumi(stack, 'stack', 'init')}` for an empty state. "

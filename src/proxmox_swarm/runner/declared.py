@@ -32,7 +32,7 @@ def is_in_program(project: Path, stack: str, state: State | None = None) -> bool
 
     def recorded() -> Record | None:
         with suppress(CommandError, OSError):
-            return (state or _state(project, stack)).settings
+            return (state or read_state(project, stack)).settings
         return None
 
     return settings_source.is_in_program(project, stack, recorded)
@@ -51,7 +51,7 @@ def last_settings(project: Path, stack: str, state: State | None = None) -> Sett
     """Return the settings in the stack file, or else those of the last ``up``. Raises CommandError."""
     if not is_in_program(project, stack, state):
         return read_settings(project, stack)
-    state = state or _state(project, stack)
+    state = state or read_state(project, stack)
     if record := state.settings:
         return _resolved(record, project, stack)
     if not state.resources:
@@ -64,11 +64,12 @@ def current_settings(stack: Stack) -> Settings:
     return _ask_program(stack) if is_in_program(stack.project, stack.name) else read_settings(stack.project, stack.name)
 
 
-def _state(project: Path, stack: str) -> State:
+def read_state(project: Path, stack: str) -> State:
+    """Return the state of a stack whose environment is loaded. Raises CommandError."""
     if not has_backend(project, os.environ):
         raise CommandError(
-            f"Pulumi has no backend that could have the state of stack {stack}. Run `pulumi login`, or set "
-            "PULUMI_BACKEND_URL"
+            f"Pulumi has no backend that could have the state of stack {stack}. {hints.after_rename(stack)}"
+            "Run `pulumi login`, or set PULUMI_BACKEND_URL"
         )
     return open_stack(stack, project).state()
 

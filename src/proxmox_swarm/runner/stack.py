@@ -76,7 +76,8 @@ class Stack:
             return self._missing_error()
         if "PULUMI_ACCESS_TOKEN must be set" in output and "PULUMI_BACKEND_URL" not in self.environment:
             return CommandError(  # without a backend, the CLI falls back to Pulumi Cloud
-                f"stack {self.name} is not set up on this machine. If it is new, run `{hints.command(self.name, 'setup')}`. "
+                f"stack {self.name} is not set up on this machine. {hints.after_rename(self.name)}"
+                f"If it is new, run `{hints.command(self.name, 'setup')}`. "
                 f"Otherwise set PULUMI_BACKEND_URL and its passphrase in {config_home() / f'{self.name}.env'}, "
                 "or log in to Pulumi Cloud"
             )

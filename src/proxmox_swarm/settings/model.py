@@ -144,6 +144,9 @@ class Settings:
     #: Whether the settings were read from the stack file. Otherwise they are declared in Python.
     from_file: bool = field(default=False, kw_only=True, compare=False)
 
+    #: The marker, if the state or Proxmox VE has decided it. Otherwise it follows from the names.
+    fixed_marker: str = field(default="", kw_only=True)
+
     @property
     def source(self) -> str:
         """The place where the user changes the settings, for messages."""
@@ -208,7 +211,12 @@ class Settings:
 
     @property
     def marker(self) -> str:
-        """The Proxmox VE tag that marks every VM of this stack."""
+        """The Proxmox VE tag that marks every VM of this stack, and starts the names of its files. It never changes."""
+        return self.fixed_marker or self.host_marker
+
+    @property
+    def host_marker(self) -> str:
+        """The name by which an existing host knows this stack. It follows a rename of the stack."""
         return marker_of(self.project, self.stack)
 
     @property

@@ -132,7 +132,7 @@ def _examine(stack: str, proposal: Proposal, settings: Settings | None, swarm_id
     Without ``swarm_id``, a host may be in any swarm, because the user can set ``cluster.adopt`` only afterwards.
     """
     daemon, marker = (
-        (settings.docker.daemon, settings.marker) if settings else ({}, marker_of(project_name(Path.cwd()), stack))
+        (settings.docker.daemon, settings.host_marker) if settings else ({}, marker_of(project_name(Path.cwd()), stack))
     )
     return [*admit(proposal, daemon, [swarm_id] if swarm_id else None, marker), *_warnings(proposal, settings)]
 

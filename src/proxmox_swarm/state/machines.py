@@ -123,6 +123,12 @@ class RecordedClaim(Resource):
         """The ID that marks the VMs as this stack's, or "" if none is recorded."""
         return str(self.outputs.get("claim") or "")
 
+    @property
+    def tag(self) -> str:
+        """The tag of the VMs, or "" if none is recorded. The claim stores it only if it is not PROJECT-STACK."""
+        project, stack = self.outputs.get("project"), self.outputs.get("stack")
+        return str(self.outputs.get("tag") or (f"{project}-{stack}".lower() if project and stack else ""))
+
 
 class RecordedFirstBoot(Resource):
     """The user-data of a node's VM."""

@@ -6,11 +6,10 @@ import copy
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host.target import Target, known_hosts_name
-from proxmox_swarm.settings.record import OUTPUT, Record
 from proxmox_swarm.state.machines import (
     OnNode,
     RecordedClaim,
@@ -24,6 +23,9 @@ from proxmox_swarm.state.resource import Json, Resource
 from proxmox_swarm.state.swarm import RecordedCluster, RecordedMember, RecordedNetwork, RecordedService, RecordedVolumes
 from proxmox_swarm.state.urn import COMPONENT, DYNAMIC, Kind
 from proxmox_swarm.state.version import require_supported
+
+if TYPE_CHECKING:
+    from proxmox_swarm.settings.record import Record
 
 R = TypeVar("R", bound=Resource)
 _VIEWS: Mapping[str, type[Resource]] = {
@@ -284,6 +286,8 @@ class State:
     @property
     def settings(self) -> Record | None:
         """The settings of the last `up`, or None if it failed early or was made by a version that recorded none."""
+        from proxmox_swarm.settings.record import OUTPUT, Record  # The provider process does not need the settings.
+
         found = (cluster.outputs.get(OUTPUT) for cluster in self.named(Kind.SWARM_CLUSTER).values())
         return next((Record.read(text) for text in found if isinstance(text, str)), None)
 

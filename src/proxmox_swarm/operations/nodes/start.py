@@ -6,11 +6,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.runner import machines
-from proxmox_swarm.runner.declared import last_settings
+from proxmox_swarm.runner.declared import last_settings, read_state
+from proxmox_swarm.state.marker import with_recorded
 
 
 def start(stack: str, project: Path, names: Sequence[str], say: Callable[[str], None]) -> None:
@@ -25,4 +27,6 @@ def start(stack: str, project: Path, names: Sequence[str], say: Callable[[str], 
             f"only VMs can be started. Power on {', '.join(hosts)} yourself: an existing host rejoins when it boots. "
             "Nothing was started"
         )
+    with suppress(CommandError, OSError):  # The backend may run on the VMs that are off.
+        settings = with_recorded(settings, read_state(project, stack))
     machines.start(settings, names, say)

@@ -17,8 +17,8 @@ from proxmox_swarm.operations.recovery.recover import Ask, Choices, restore_swar
 from proxmox_swarm.project import saved_files
 from proxmox_swarm.project.inventory import read_inventory
 from proxmox_swarm.runner.backend import PASSPHRASE, data_home, has_backend
-from proxmox_swarm.runner.declared import is_in_program
-from proxmox_swarm.runner.environment import environment_file, pulumi_home, use_tools
+from proxmox_swarm.runner.declared import is_in_program, read_state
+from proxmox_swarm.runner.environment import environment_file, pulumi_home, use_environment, use_tools
 from proxmox_swarm.runner.run import Say, lock_stack, state_home
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.virtualenv import require_virtualenv
@@ -34,12 +34,15 @@ MAX_LISTED_FILES = 5
 
 
 def check_stack(file: Path, stack: str) -> None:
-    """Reject a backup that belongs to another Pulumi stack. Raises CommandError, BackupUnusable."""
+    """Reject another Pulumi stack's backup, unless this stack has its swarm. Raises CommandError, BackupUnusable."""
     manifest, _ = read_manifest(file)
-    if manifest.stack not in ("", stack):
-        raise CommandError(
-            f"{file} is a backup of stack {manifest.stack}, not of {stack}: add --stack {manifest.stack}"
-        )
+    if manifest.stack in ("", stack):
+        return
+    with suppress(CommandError, OSError):  # The stack may have been renamed.
+        use_environment(stack, os.environ)
+        if read_state(Path.cwd(), stack).swarm_id == manifest.cluster_id:
+            return
+    raise CommandError(f"{file} is a backup of stack {manifest.stack}, not of {stack}: add --stack {manifest.stack}")
 
 
 def restore(

@@ -20,6 +20,7 @@ from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
+from proxmox_swarm.state.marker import with_recorded
 from proxmox_swarm.state.protection import removals
 from proxmox_swarm.state.renamed_hosts import Move
 from proxmox_swarm.toolchain import keep_no_logs
@@ -53,6 +54,7 @@ def preview(
     """
     settings = current_settings(stack)
     excluded, state = Exclusions(), stack.state()
+    settings = with_recorded(settings, state)
     renamed = renamed_nodes.pending_renames(settings, state)
     renamed_nodes.record_renames(state, renamed)
     moved: dict[str, Move] = {}

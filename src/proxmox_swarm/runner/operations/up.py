@@ -41,6 +41,7 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
+from proxmox_swarm.state.marker import with_recorded
 from proxmox_swarm.state.protection import removals
 
 NO_PREVIEW = {"--skip-preview", "-f", "--plan"}
@@ -96,7 +97,7 @@ def up(
     with lock_stack(stack, say, create=True) as run:
         if run is None:
             raise AssertionError("lock_stack(create=True) creates the stack")
-        job = _Job(run, settings, options, run.state)
+        job = _Job(run, with_recorded(settings, run.state), options, run.state)
         _record_renamed_nodes(job)
         _record_renamed_hosts(job)
         _exclude_nodes(job, exclude)

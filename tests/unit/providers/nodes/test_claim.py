@@ -215,3 +215,16 @@ def test_a_larger_data_disk_grows_through_the_running_node(
     assert needs_update(outputs, news)
     assert not needs_update(PROVIDER.update("app-2", outputs, news).outs, news)
     assert resized == [(guest, "scsi1", 3)] * grown
+
+
+def test_a_renamed_stack_writes_its_name_into_the_notes_and_keeps_the_tag(proxmox: Proxmox) -> None:
+    outputs, written = create_claim(proxmox), {}
+    proxmox.config = lambda _: {"description": f"mine\n{outputs['marker']} <link>", "tags": "swarm-prod"}
+    proxmox.set_notes = lambda _, **values: written.update(values)
+    renamed = claim(project="other", stack="qa", tag="swarm-prod")
+    found = PROVIDER.diff("app-2", outputs, renamed)
+    assert found.changes and not found.replaces
+    updated = PROVIDER.update("app-2", outputs, renamed).outs
+    assert written == {"description": f"mine\n{updated['marker']} <link>", "tags": ["swarm-prod"]}
+    assert Marker.find(written["description"]) == Marker("other", "qa", "app-2", outputs["claim"], "swarm-prod")
+    assert not PROVIDER.diff("app-2", updated, renamed).changes

@@ -298,3 +298,11 @@ def test_rules_do_not_block_refresh_or_destroy(pulumi):
     destroy(pulumi.stack, print, confirmed="prod")
     runs = [RunOptions.of(call["environment"]) for call in pulumi.calls if call["words"][0] in ("refresh", "destroy")]
     assert runs == [RunOptions(rules_refuse=False)] * 2
+
+
+def test_the_protect_option_of_the_program_is_never_overridden(pulumi: FakePulumi) -> None:
+    cluster = {"urn": f"{PREFIX}::prod", "type": "swarm:index:SwarmCluster", "protect": True}
+    pulumi.state = {"resources": [cluster, *pulumi.state["resources"]]}
+    with pytest.raises(CommandError, match="protect=True"):
+        operation.destroy(pulumi.stack, print, confirmed="prod")
+    assert not pulumi.command_lines("destroy")

@@ -15,7 +15,7 @@ from proxmox_swarm.state import Resource, State
 from proxmox_swarm.state.resource import Json
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
-from tests.unit.runner.states import node_resources
+from tests.unit.runner.states import PREFIX, node_resources
 
 REMOVED, DECLARED = "docker-infra-9", "docker-infra-1"
 
@@ -99,3 +99,15 @@ def test_preview_unprotects_a_copy_of_the_state_and_mentions_remove(pulumi: Fake
     (call,) = [call for call in pulumi.calls if call["words"][0] == "preview"]
     assert protected_nodes(call["state"]["deployment"]) == {DECLARED}
     assert protected_nodes(pulumi.state) == {REMOVED, DECLARED}
+
+
+def test_the_option_of_the_program_is_never_lifted(pulumi: FakePulumi) -> None:
+    cluster = {"urn": f"{PREFIX}::prod", "type": "swarm:index:SwarmCluster", "protect": True}
+    pulumi.state = before = {"resources": [cluster, *pulumi.state["resources"]]}
+    settings = read_settings(pulumi.project, "prod")
+    with (
+        golden.raises(CommandError, "protect=True", REMOVED),
+        protection.unprotected(pulumi.stack, settings, State(pulumi.state), [REMOVED], None),
+    ):
+        raise AssertionError("begun all the same")
+    assert pulumi.state == before
