@@ -7,7 +7,7 @@ from itertools import count
 
 import pulumi
 
-from proxmox_swarm.proxmox import endpoint as api
+from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
@@ -20,7 +20,7 @@ def with_marker(settings: Settings, state: State, run: RunOptions, endpoint: str
     A renamed stack keeps its marker. With the same marker, a new stack would overwrite and delete that stack's images,
     and change its firewalls.
     """
-    if state.claims or not (settings.vms and run.has_state and api.has_credentials()):
+    if state.claims or not (settings.vms and run.has_state and has_credentials(settings)):
         return with_recorded(settings, state)
     from proxmox_swarm.components.machines.proxmox import host_checks  # loads the Proxmox VE API client
 

@@ -154,7 +154,7 @@ def test_a_migrated_vm_is_not_restarted_where_it_could_not_start(pve):
 def test_settings_with_the_old_name_of_a_host_are_refused_with_the_new_one(pve):
     old = ("pve02", "rack-2")
     assert_one_line_mentions(
-        pve.check(declared(rename=old), state(old), excluded=ON_PVE02), "rack-2", "pve02", "Pulumi.lab.yaml"
+        pve.check(declared(rename=old), state(old), excluded=ON_PVE02), "rack-2", "pve02", "proxmox.hosts"
     )
 
 
@@ -301,5 +301,5 @@ def test_the_program_refuses_before_it_registers_anything(monkeypatch):
 
 
 def test_vms_in_the_state_need_the_proxmox_section():
-    with pytest.raises(client.ProxmoxError, match=r"swarm:proxmox\b(?!\.)"):
+    with pytest.raises(client.ProxmoxError, match="no proxmox section"):
         client.open_client(NO_PROXMOX)

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +15,7 @@ from proxmox_swarm.cli import stack_choice
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations import import_swarm, secrets
+from proxmox_swarm.operations.recovery import restore
 from proxmox_swarm.operations.stacks import add, deploy
 from proxmox_swarm.runner import declared
 from proxmox_swarm.runner.environment import save_variables, stored_variables
@@ -126,3 +129,11 @@ def test_the_advice_after_a_rename_moves_the_environment_file():
     Path("Pulumi.qa.yaml").touch()
     subprocess.run(["sh", "-c", hints.after_rename("qa").split("`")[1]], env=os.environ, check=True)
     assert stored_variables("qa") == {"A": "b"} and hints.after_rename("qa") == ""
+
+
+@pytest.mark.parametrize("swarm", ["same", "other"])
+def test_a_backup_from_before_a_rename_is_accepted_only_for_the_same_swarm(monkeypatch, swarm):
+    monkeypatch.setattr(restore, "read_manifest", lambda _: (SimpleNamespace(stack="prod", cluster_id="same"), True))
+    monkeypatch.setattr(restore, "read_state", lambda *_: state_of(record(Kind.CLUSTER, "c", {"cluster_id": swarm})))
+    with nullcontext() if swarm == "same" else pytest.raises(CommandError, match="--stack prod"):
+        restore.check_stack(Path("file"), "qa")

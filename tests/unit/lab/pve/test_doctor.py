@@ -90,7 +90,7 @@ def test_a_correctly_configured_cluster_has_no_problems(cluster: Cluster) -> Non
             ["VLANs 4, 12"],
             ["bridge-vids 2-4094"],
         ),
-        (with_fields("nodes/pve02/network", iface="vmbr7"), "bridge vmbr0 of pve02", [], ["swarm:networks"]),
+        (with_fields("nodes/pve02/network", iface="vmbr7"), "bridge vmbr0 of pve02", [], ["`networks`"]),
         (
             with_fields("nodes/pve01/storage", content="images"),
             "storage local of pve01",
@@ -126,7 +126,7 @@ def test_a_correctly_configured_cluster_has_no_problems(cluster: Cluster) -> Non
             with_fields("nodes/pve01/storage", content="images", type="lvmthin"),
             "storage local of pve01",
             ["lvmthin", "import, snippets"],
-            ["swarm:proxmox.hosts.pve01"],
+            ["proxmox.hosts.pve01"],
         ),
         (  # version 8 only
             with_fields("nodes/pve01/storage", content="images", type="glusterfs"),

@@ -58,3 +58,14 @@ def test_a_destroy_ends_a_swarm_that_a_failed_first_up_initialised_on_a_host(mon
     outputs = ClusterProvider().create(props.cluster(managers=[{**LOGIN, "ssh_port": port}])).outs
     ClusterProvider().delete("ours", outputs)
     assert calls == left
+
+
+def test_a_renamed_stack_writes_its_new_name_onto_the_host(monkeypatch):
+    written = []
+    monkeypatch.setattr(host_claim, "log_in", lambda _: None)
+    monkeypatch.setattr("proxmox_swarm.host.claim.record", lambda _, stack: written.append(stack))
+    provider, olds, news = host_claim.HostClaimProvider(), {**PROPS, "stack": "a-old"}, {**PROPS, "stack": "a-new"}
+    found = provider.diff("ida", olds, news)
+    assert found.changes and not found.replaces
+    provider.update("ida", olds, news)
+    assert written == ["a-new"]
