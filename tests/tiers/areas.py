@@ -55,7 +55,7 @@ VMS = [
     "lab/recovery/test_restored_vm",
 ]
 RUNS = ["lab/up/*", "lab/nodes/test_proxmox_host_offline"]
-RUNNER = [*RUNS, "contract/test_shared_state", "contract/test_inline_refresh", UPGRADE]
+RUNNER = [*RUNS, "contract/test_declared_in_python", "contract/test_shared_state", "contract/test_inline_refresh", UPGRADE]
 PYTHON_CLUSTER = "lab/up/test_python_cluster"
 SINGLE_MANAGER = "lab/nodes/test_single_manager"
 HOST_STATE = ["lab/up/test_first_up", "lab/nodes/test_*disk*", "lab/recovery/test_deleted_machine"]
@@ -234,7 +234,7 @@ AREAS = {
     "lab/registry/": ["lab/stacks/shipped/*"],
     "lab/vm/": MOUNTS,
     "providers/": [*RUNS, UPGRADE],
-    "providers/nodes/": [*HOST_STATE, *VMS, UPGRADE],
+    "providers/nodes/": ["lab/up/test_renamed_stack", *HOST_STATE, *VMS, UPGRADE],
     "providers/nodes/firewall": FIREWALL,
     "providers/nodes/gluster": GLUSTERFS,
     "providers/nodes/hook": HOOKS,

@@ -22,6 +22,7 @@ _RENAMED = {
     "compose#syntax-of-envfile": "compose#syntax-of-env-files",
     "nodes#upgrade-from-proxmox-ve-8-to-9": "upgrade#from-eb5a9b3-or-7ecccf1",
     "operations#upgrade-proxmox-swarm": "upgrade",
+    "reference#declare-the-cluster": "library#declare-a-cluster",
     "shipped-stacks#add-a-ready-made-stack": "shipped-stacks#add-a-shipped-stack",
     "shipped-stacks#restore-a-volume": "backups#restore-data",
     "shipped-stacks#update-the-backup-and-dump-services": "shipped-stacks#upgrade-a-copy",

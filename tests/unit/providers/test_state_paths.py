@@ -120,13 +120,18 @@ def test_a_pickled_provider_can_be_loaded(kind: str) -> None:
     assert vars(provider) == {}
 
 
+#: The modules with base classes, which no resource uses directly.
+BASE_CLASSES = ("base.provider", "base.rotating", "nodes.host_feature", "workloads.secret_or_config")
+
+
 def test_every_provider_uses_its_pinned_state_path() -> None:
     """A provider that does not set ``__module__`` would store its folder in the state."""
     resources()
     classes, paths = [Provider], set()
+    bases = {f"{state_paths.PACKAGE}.{name}" for name in BASE_CLASSES}
     for found in classes:
         classes.extend(found.__subclasses__())
-        if found.__module__.startswith(state_paths.PACKAGE) and ".support." not in found.__module__:
+        if found.__module__.startswith(state_paths.PACKAGE) and found.__module__ not in bases:
             paths.add(f"{found.__module__}.{found.__name__}")
     assert paths == {*PINNED.values(), "proxmox_swarm.providers.remote_feature.RemoteFeatureProvider"}
 

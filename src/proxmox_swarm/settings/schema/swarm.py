@@ -431,7 +431,8 @@ class Guards(Keys):
         example="true",
     )
     fewer_managers: bool = key(
-        "Allows one run to remove a majority of the managers. `up` still removes them one at a time.",
+        "Allows one run to lower the number of managers by removing or demoting a majority of them. `up` still removes "
+        "them one at a time.",
         "true or false",
         default=False,
         example="true",
