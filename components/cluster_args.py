@@ -711,7 +711,9 @@ class GuardsArgs(TypedDict, total=False):
     even_managers: bool | None
     """Allows an even number of managers. An even number tolerates no more failures than the next lower odd number."""
     fewer_managers: bool | None
-    """Allows one run to remove a majority of the managers. `up` still removes them one at a time."""
+    """Allows one run to lower the number of managers by removing or demoting a majority of them. `up` still removes
+    them one at a time.
+    """
     managers_on_one_host: bool | None
     """Allows so many managers on one Proxmox VE host that the swarm loses its quorum if that host fails. It also
     allows several GlusterFS copies per host.

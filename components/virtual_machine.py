@@ -134,6 +134,7 @@ class VirtualMachine(pulumi.ComponentResource, VmOutputs):
             addresses=[nic.address for nic in node.nics],
             endpoints=list(settings.proxmox.endpoints),
             insecure=settings.proxmox.insecure,
+            tag=settings.marker,
             adopted=_expected_hardware(settings, node) if node.adopted else None,
             rebuilt=node.generation > 1,
             discard=list(node.discard),

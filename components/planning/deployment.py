@@ -20,7 +20,7 @@ from proxmox_swarm.components.docker_stacks.shared_objects import Shared, Shared
 from proxmox_swarm.components.docker_stacks.volumes import StackChange
 from proxmox_swarm.components.manager_quorum import ManagerQuorum
 from proxmox_swarm.components.node_ref import NodeRef, UnknownNode
-from proxmox_swarm.components.planning import kept, refresh_verdict
+from proxmox_swarm.components.planning import kept, refresh_verdict, settings_record
 from proxmox_swarm.components.planning.checks import other_changes, stages
 from proxmox_swarm.components.planning.outputs import after_deploy
 from proxmox_swarm.components.swarm_ref import SwarmRef, VersionedObject
@@ -73,10 +73,11 @@ class Deployment:
             return resource.urn in self._scope.targets or resource.type == Kind.GENERATED
         return resource.type != Kind.VM  # A VM that is no longer declared would count as deleted by this run.
 
-    def declare(self, cluster: pulumi.Resource, opts: pulumi.ResourceOptions | None = None) -> SwarmRef:
+    def declare(self, cluster: pulumi.ComponentResource, opts: pulumi.ResourceOptions | None = None) -> SwarmRef:
         """Declare the stacks beside the ``cluster`` component with these options, and return the swarm."""
         scope, known, state = self._scope, self._known, self.state
         known |= {component.urn: cluster for component in state.named(Kind.SWARM_CLUSTER).values()}
+        cluster.register_outputs(settings_record.after_deploy(self._all_settings, state))
         kept.register((one for one in scope.needed if not Urn(one.urn).within(Kind.WORKLOADS)), known)
         swarm = self._swarm()
         (record,) = state.named(Kind.WORKLOADS).values()
@@ -173,7 +174,7 @@ class Deployment:
                 continue
             if record.type == Kind.NETWORK:
                 body = {key: plain(record.outputs.get(key)) for key in network_spec.FIELDS}
-                owner = (body["labels"] or {}).get(STACK, "swarm:overlays")
+                owner = (body["labels"] or {}).get(STACK, "overlays")
                 shared.networks[record.name] = SharedNetwork(owner, body, cast(Network, resource).network_id)
             elif record.type in (Kind.SECRET, Kind.CONFIG):
                 version = versioned_names.engine_name(record.name, record.outputs["version"])

@@ -55,7 +55,13 @@ VMS = [
     "lab/recovery/test_restored_vm",
 ]
 RUNS = ["lab/up/*", "lab/nodes/test_proxmox_host_offline"]
-RUNNER = [*RUNS, "contract/test_declared_in_python", "contract/test_shared_state", "contract/test_inline_refresh", UPGRADE]
+RUNNER = [
+    *RUNS,
+    "contract/test_declared_in_python",
+    "contract/test_shared_state",
+    "contract/test_inline_refresh",
+    UPGRADE,
+]
 PYTHON_CLUSTER = "lab/up/test_python_cluster"
 SINGLE_MANAGER = "lab/nodes/test_single_manager"
 HOST_STATE = ["lab/up/test_first_up", "lab/nodes/test_*disk*", "lab/recovery/test_deleted_machine"]

@@ -80,7 +80,7 @@ def examine_engine(settings: Settings, node: HostNode, recorded: State | None) -
     if admitted:
         return admission.examine_member(ssh, daemon)
     swarms = None if recorded is None else own_swarms(settings, recorded.swarm_id)
-    return admission.examine(ssh, daemon, swarms, settings.marker)
+    return admission.examine(ssh, daemon, swarms, settings.host_marker)
 
 
 def examine_key(settings: Settings, node: HostNode, recorded: State) -> Iterator[Finding]:

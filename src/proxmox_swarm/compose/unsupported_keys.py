@@ -78,7 +78,7 @@ def hint(key: str) -> str:
     if key in ("devices", "device_cgroup_rules"):
         return f"Use {_DEVICE}."
     if key == "gateway":
-        return "Remove the key to get the subnet's first address, or declare the network in swarm:overlays."
+        return "Remove the key to get the subnet's first address, or declare the network in `overlays`."
     if key in _SPELLING_CANDIDATES:
         return "The key is not valid at this level. Check its indentation, or remove it."
     return did_you_mean(key, _SPELLING_CANDIDATES) or "Remove the key and run again."

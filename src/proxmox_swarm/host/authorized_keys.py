@@ -49,7 +49,7 @@ def apply(
                 f"revoking {describe_keys(key for key in result['before'] if key not in result['found'])}",
                 target=str(conn.target),
                 cause=f"a new login failed afterwards ({error.cause}), so the keys were restored",
-                hint="Log in with a key that is still in swarm:access.keys, then run `up` again.",
+                hint="Log in with a key that is still in access.keys, then run `up` again.",
             ) from error
     return before, _authorized(result)
 

@@ -90,7 +90,7 @@ def require_same_storage(conn: Connection, found: Inspection, daemon: Mapping[st
         raise refusal_error(
             conn,
             f"docker.daemon would change {', '.join(keys)}, and the engine would no longer find its containers and images",
-            f"Remove the change from swarm:docker.daemon, or migrate the data and edit {files.DAEMON} to match",
+            f"Remove the change from docker.daemon, or migrate the data and edit {files.DAEMON} to match",
         )
 
 

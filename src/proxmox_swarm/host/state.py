@@ -102,7 +102,7 @@ def apply(
             "setting live-restore",
             target=str(conn.target),
             cause="dockerd does not start in a swarm with this option",
-            hint="Remove live-restore from swarm:docker.daemon, then run `up` again.",
+            hint="Remove live-restore from docker.daemon, then run `up` again.",
         )
     result = _change(conn, spec, may_restart=around_restart is None, first=first, renewing=renewing)
     if result.get("absent") and install is not None:
@@ -170,14 +170,14 @@ def _change(
                 action,
                 target=str(conn.target),
                 cause=refused,
-                hint=f"No setting of this node was changed. Correct swarm:os.{key}, then run `up` again.",
+                hint=f"No setting of this node was changed. Correct os.{key}, then run `up` again.",
             )
     if refused := result.get("refused"):
         raise EngineConfigRefused(
             "loading the new daemon.json",
             target=str(conn.target),
             cause=refused,
-            hint="The previous daemon.json was restored. Correct swarm:docker.daemon, then run `up` again.",
+            hint="The previous daemon.json was restored. Correct docker.daemon, then run `up` again.",
         )
     return result
 

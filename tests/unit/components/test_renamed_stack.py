@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pulumi
 import pytest
+from tests.unit.environment import clean_environment  # noqa: F401
 
 from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.components.machines.proxmox import host_checks
@@ -21,7 +22,6 @@ from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.marker import with_recorded
 from tests.unit.components import graph
 from tests.unit.components.test_preflight import STATE, WITHOUT_DISK, declared, state
-from tests.unit.environment import clean_environment  # noqa: F401
 from tests.unit.state.records import record, state_of
 
 

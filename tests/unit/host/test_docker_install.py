@@ -148,7 +148,7 @@ def test_a_failed_engine_start_reports_the_reason(host: InstallHost) -> None:
     with pytest.raises(SystemExit) as raised:
         host.install()
     last = str(raised.value).splitlines()[-1]
-    assert "swarm:docker.daemon" in last
+    assert "docker.daemon" in last
     golden.check(last, "failed to start daemon: unknown log driver")
     assert host.mark.exists(), "the next run must detect the unfinished installation"
 

@@ -9,7 +9,8 @@ from proxmox_swarm.providers import state_paths
 for folder in state_paths.FOLDERS:
     package = importlib.import_module(f"{state_paths.PACKAGE}.{folder}")
     for module in pkgutil.iter_modules(package.__path__):
-        importlib.import_module(f"{package.__name__}.{module.name}")
+        if module.name != "vm_control":  # a helper that providers import inside functions
+            importlib.import_module(f"{package.__name__}.{module.name}")
 print(*sys.modules)
 """
 LIBRARIES = {"asyncssh", "docker", "requests", "proxmoxer", "cryptography", "pydantic"}

@@ -97,7 +97,7 @@ def pinned_key(url: str, pinned: str) -> str:
         with urllib.request.urlopen(url, timeout=30) as response:  # noqa: S310
             armored: str = response.read().decode("ascii", errors="replace")
     except OSError as error:
-        advice = "Check that the node can reach this URL, or set a mirror in swarm:docker.repository"
+        advice = "Check that the node can reach this URL, or set a mirror in docker.repository"
         if isinstance(getattr(error, "reason", None), socket.gaierror):
             advice = dns_advice(urllib.parse.urlsplit(url).hostname or url)
         raise SystemExit(f"the key of Docker's repository cannot be read from {url}: {error}. {advice}") from None
@@ -106,7 +106,7 @@ def pinned_key(url: str, pinned: str) -> str:
     if found != [pinned]:
         raise SystemExit(
             f"the key at {url} was not installed: expected only the fingerprint {pinned}, found "
-            f"{', '.join(found) or 'no key'}. For a mirror that signs with its own key, set swarm:docker.repository.key"
+            f"{', '.join(found) or 'no key'}. For a mirror that signs with its own key, set docker.repository.key"
         )
     return armored
 
@@ -150,7 +150,7 @@ def wait_for_dockerd(end: float) -> None:
     reasons = [line for line in log.splitlines() if "failed to start daemon" in line or "level=fatal" in line]
     raise SystemExit(
         f"{log}\nDocker is installed but does not start: {(reasons or ['see journalctl -u docker'])[-1]}. "
-        "If the reason is in daemon.json, correct swarm:docker.daemon. Then run `up` again"
+        "If the reason is in daemon.json, correct docker.daemon. Then run `up` again"
     )
 
 

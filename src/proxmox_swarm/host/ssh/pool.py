@@ -397,7 +397,7 @@ async def _open_at(
             f"logging in as {target.user}",
             target=description,
             cause=str(error) or "permission denied",
-            hint="Check that the key in PROXMOX_SWARM_SSH_KEY or ssh-agent matches a public key in swarm:access or, "
+            hint="Check that the key in PROXMOX_SWARM_SSH_KEY or ssh-agent matches a public key in `access` or, "
             "on an existing host, in ~/.ssh/authorized_keys.",
         ) from error
     except TimeoutError as error:

@@ -265,7 +265,7 @@ def _require_same_init_options(facts: ClusterFacts, init: InitOptions, where: Ta
             f"taking over swarm {facts.cluster_id}",
             target=str(where),
             cause=f"the swarm was initialised with {', '.join(different)}, which cannot be changed",
-            hint="Set the same values under swarm:cluster. Nothing was changed.",
+            hint="Set the same values under `cluster`. Nothing was changed.",
         )
 
 

@@ -67,7 +67,7 @@ def _require_own_swarm(conn: Connection, local: LocalSwarm, swarms: Collection[s
         at = f", whose managers are at {', '.join(local.managers)}" if local.managers else ""
         fix = "Remove the host from that swarm first: run `docker swarm leave` on the host"
         if actual_swarm and not swarms:
-            fix += f". To manage that swarm, declare its managers and set `adopt: {actual_swarm}` under swarm:cluster"
+            fix += f". To manage that swarm, declare its managers and set `adopt: {actual_swarm}` under `cluster`"
         cause = f"the host belongs to another swarm, {actual_swarm or 'whose id is unknown'}{at}"
         raise claim.refusal_error(conn, cause, fix)
 

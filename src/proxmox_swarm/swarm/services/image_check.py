@@ -34,7 +34,7 @@ Kind = Literal["missing", "denied", "unreachable"]
 _HINTS: dict[Kind, str] = {
     "missing": "Correct the image's name or tag, or push the image first.",
     # Docker Hub responds in the same way for a private repository and for one that does not exist.
-    "denied": "The repository does not exist or needs a login: correct its name, or add the login to `swarm:registries`.",
+    "denied": "The repository does not exist or needs a login: correct its name, or add the login to `registries`.",
     "unreachable": "Check the registry's name, and the nodes' DNS, proxy and mirrors.",
 }
 
@@ -118,7 +118,7 @@ def require_login(swarm: Swarm, service: str, image: str, auth: str) -> None:
             f"changing the registry login of service {service}",
             target=engine.where,
             cause=f"the registry rejects it for {image}: {answer}",
-            hint="The service keeps its login. Correct the user or the password's secret in `swarm:registries`.",
+            hint="The service keeps its login. Correct the user or the password's secret in `registries`.",
         )
 
 

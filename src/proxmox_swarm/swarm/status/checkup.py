@@ -64,7 +64,7 @@ def _node_findings(settings: Settings, name: str, result: Mapping[str, Any], sta
     yield Finding(f"clock of {name}", skew, fix)
     dead = ", ".join(server for server, responds in result["dns"].items() if not responds)
     problem = (dead and f"no answer from {dead}") if result["dns"] else "no name server"
-    fix = f"open 53/udp to the name server, or {'correct' if settings.os.dns else 'set'} swarm:os.dns"
+    fix = f"open 53/udp to the name server, or {'correct' if settings.os.dns else 'set'} os.dns"
     yield Finding(f"DNS of {name}", problem, fix)
 
 

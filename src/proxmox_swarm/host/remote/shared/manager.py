@@ -19,7 +19,7 @@ UNRESOLVED = re.compile(r"(?:Temporary failure resolving|Could not resolve(?: ho
 def dns_advice(name: str) -> str:
     """Return the hint for a DNS name that the node cannot resolve."""
     return (
-        f"The node cannot resolve {name}: set swarm:os.dns to name servers that it can reach (by default it gets those of "
+        f"The node cannot resolve {name}: set os.dns to name servers that it can reach (by default it gets those of "
         "its Proxmox VE host)"
     )
 

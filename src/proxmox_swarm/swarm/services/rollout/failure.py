@@ -52,7 +52,7 @@ _HINTS = (
     (BUILT_FOR, "Use an image for the nodes' architecture, or place the service on other nodes."),
     (
         "toomanyrequests|429 Too Many",
-        "The registry limits pulls: log in with `swarm:registries`, or add the stack `mirror`.",
+        "The registry limits pulls: log in with `registries`, or add the stack `mirror`.",
     ),
     (NOT_PULLED, "Check the image's name and tag, and that every node can pull it: registry login, mirror, DNS."),
     ("unhealthy", "The health check fails: check the service's output, and whether it needs a longer `start_period`."),
