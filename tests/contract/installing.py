@@ -43,6 +43,7 @@ def shell(home: Path, *path: Path) -> dict[str, str]:
     return {
         **{name: value for name, value in os.environ.items() if name.startswith(("PIP_", "UV_", "SSL_"))},
         "PATH": os.pathsep.join([*map(str, path), "/usr/bin", "/bin"]),
+        "PIP_COMPILE": "false",  # compiling pulumi-proxmoxve takes most of an installation's time
         "HOME": str(home),
         "XDG_CACHE_HOME": str(store.root().parents[1]),
         "PULUMI_HOME": str(home / ".pulumi"),

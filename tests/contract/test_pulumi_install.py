@@ -25,13 +25,16 @@ pulumi.export("prefix", sys.prefix)
 """
 
 
+def from_conda_forge(prefix: Path, *packages: str) -> Path:
+    run("micromamba", "create", "-qy", "--override-channels", "--channel", "conda-forge", "--prefix", prefix, *packages)
+    return prefix / "bin"
+
+
 @pytest.fixture(scope="module")
 def conda(tmp_path_factory) -> Path:
     """The official CLI and Python language host 3.125.0."""
-    prefix = tmp_path_factory.mktemp("conda") / "pulumi"
-    options = ["--quiet", "--yes", "--no-deps", "--override-channels", "--channel", "conda-forge", "--prefix", prefix]
-    run("micromamba", "create", *options, "pulumi-core=3.125.0", "pulumi-sdk-python=3.125.0")
-    return prefix / "bin"
+    packages = ("pulumi-core=3.125.0", "pulumi-sdk-python=3.125.0")
+    return from_conda_forge(tmp_path_factory.mktemp("conda") / "pulumi", "--no-deps", *packages)
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +52,7 @@ def command(tmp_path_factory) -> Path:
     """The proxmox-swarm command, in an environment of its own."""
     folder = tmp_path_factory.mktemp("command")
     run(sys.executable, "-m", "venv", folder / "env")
-    run(folder / "env/bin/pip", "install", "--quiet", wheel.build(folder))
+    run(folder / "env/bin/pip", "install", "--quiet", "--no-compile", wheel.build(folder))
     return folder / "env/bin/proxmox-swarm"
 
 
@@ -84,10 +87,10 @@ def use_plain_pulumi(project: Path, env: dict[str, str]) -> None:
 def test_a_new_project_works_before_and_after_pulumi_install(host, official, command, project, tmp_path):
     env = shell(tmp_path, official if host == "official" else toolchain.ensure(print).bin)
     without_login = {name: value for name, value in env.items() if not name.startswith("PULUMI_")}
-    before, names = files_of(command), {*project.iterdir()}
     preview = ("preview", "--stack", "prod")
     assert "docker-app-1" in run(*offline(".venv/bin/proxmox-swarm", *preview), cwd=project, env=without_login)
 
+    before, names = files_of(command), {*project.iterdir()}
     run("pulumi", "install", cwd=project, env=env)
     assert (files_of(command), {*project.iterdir()}) == (before, names)
     assert "docker-app-1" in run(*offline(command, *preview), cwd=project, env=without_login)
@@ -129,8 +132,12 @@ def test_make_and_pulumi_install_share_the_environment_of_a_clone(official, tmp_
 
     run("make", "venv", **options)
     packages = run(".venv/bin/pip", "freeze", **options)
-    run("pulumi", "install", **options)
+    # Another build of the system's Python, as from a version manager. Pulumi takes it, and make prefers the system's.
+    version = run("/usr/bin/python3", "-c", "import sysconfig; print(sysconfig.get_python_version())").strip()
+    other = from_conda_forge(tmp_path / "other", f"python={version}") / "python3"
+    run("pulumi", "install", cwd=clone, env=options["env"] | {"PULUMI_PYTHON_CMD": str(other)})
     assert run(".venv/bin/pip", "freeze", **options) == packages
+    assert run(".venv/bin/python", "-c", "import ssl; print(ssl.__file__)", **options).startswith("/usr/lib/")
     assert "docker-app-1" in run(*offline("make", "preview", "STACK=prod", "-o", ".venv/.ready"), **options)
     run("make", "venv", **options)
     check_types()

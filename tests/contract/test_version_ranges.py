@@ -13,6 +13,7 @@ __all__ = ["installers"]
 
 pytestmark = pytest.mark.slow
 
+RESOLUTIONS = ("lowest-direct", "highest")
 #: The tests that depend most on the SDK, pydantic, Typer, psutil and cryptography.
 TESTS = (
     "tests/contract/test_dynamic_process.py",
@@ -46,8 +47,11 @@ import pulumi
 from proxmox_swarm.providers.workarounds.failed_resource import once_finished
 from provider import Failing, Working
 
-failing = pulumi.dynamic.Resource(Failing(), "failing", {})
-pulumi.dynamic.Resource(Working(), "working", {})
+class Service(pulumi.dynamic.Resource):
+    pass
+
+failing = Service(Failing(), "failing", {})
+Service(Working(), "working", {})
 pulumi.export("name", once_finished(failing, "web"))
 """
 PROVIDER = """
@@ -75,14 +79,20 @@ def uv(installers):
     return lambda *words: run(installers / "bin" / "uv", "--quiet", *words)
 
 
-@pytest.fixture(scope="module", params=["lowest-direct", "highest"])
-def python(request, uv, built, tmp_path_factory):
+@pytest.fixture(scope="module")
+def installations(built, uv, tmp_path_factory):
+    folders = {resolution: tmp_path_factory.mktemp(resolution) for resolution in RESOLUTIONS}
+    for resolution, folder in folders.items():
+        uv("venv", "--python", sys.executable, folder)
+        requirements = wheel.ROOT / "requirements" / "run.in"
+        uv("pip", "install", "--python", folder, "--resolution", resolution, "--requirement", requirements, built)
+    return folders
+
+
+@pytest.fixture(params=RESOLUTIONS)
+def python(request, installations):
     """The Python of a plain installation."""
-    folder = tmp_path_factory.mktemp(request.param)
-    uv("venv", "--python", sys.executable, folder)
-    requirements = wheel.ROOT / "requirements" / "run.in"
-    uv("pip", "install", "--python", folder, "--resolution", request.param, "--requirement", requirements, built)
-    return folder / "bin" / "python"
+    return installations[request.param] / "bin" / "python"
 
 
 def test_the_ranges_include_the_newest_sdks(uv, tmp_path):

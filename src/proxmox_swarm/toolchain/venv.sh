@@ -25,6 +25,10 @@ which='import sys; print(sys.base_prefix, sys.version)'
 # An environment that was created by a different Python cannot be updated, so recreate it.
 [ "$("$venv/bin/python" -c "$which" 2>/dev/null)" = "$("$python" -c "$which")" ] || clear=--clear
 "$python" -m venv ${clear:-} "$venv"
+cp "$venv/pyvenv.cfg" "$venv/pyvenv.cfg.made"
+site=$("$venv/bin/python" -c 'import site; print(site.getsitepackages()[0])')
+cp "${0%/*}/keep_python.py" "$site/_keep_python.py"
+echo 'import _keep_python; _keep_python.restore()' > "$site/_keep_python.pth"
 "$venv/bin/pip" install --quiet --disable-pip-version-check --require-hashes -r requirements/dev.txt
 "$venv/bin/pip" install --quiet --disable-pip-version-check --require-hashes --no-deps -r src/proxmox_swarm/lab/pve/schema/requirements.txt
 "$venv/bin/pip" install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
