@@ -68,6 +68,11 @@ def files_of(command: Path) -> dict[Path, int]:
     return {path: path.lstat().st_mtime_ns for path in found}
 
 
+def preview_offline(command: Path | str, project: Path, env: dict[str, str]) -> None:
+    without_login = {name: value for name, value in env.items() if not name.startswith("PULUMI_")}
+    assert "docker-app-1" in run(*offline(command, "preview", "--stack", "prod"), cwd=project, env=without_login)
+
+
 def use_plain_pulumi(project: Path, env: dict[str, str]) -> None:
     """Preview the production stack, and take a small program through the other commands."""
     options = {"cwd": project, "env": env | TOKEN}
@@ -86,14 +91,12 @@ def use_plain_pulumi(project: Path, env: dict[str, str]) -> None:
 @pytest.mark.parametrize("host", ["official", "from the toolchain"])
 def test_a_new_project_works_before_and_after_pulumi_install(host, official, command, project, tmp_path):
     env = shell(tmp_path, official if host == "official" else toolchain.ensure(print).bin)
-    without_login = {name: value for name, value in env.items() if not name.startswith("PULUMI_")}
-    preview = ("preview", "--stack", "prod")
-    assert "docker-app-1" in run(*offline(".venv/bin/proxmox-swarm", *preview), cwd=project, env=without_login)
+    preview_offline(".venv/bin/proxmox-swarm", project, env)
 
     before, names = files_of(command), {*project.iterdir()}
     run("pulumi", "install", cwd=project, env=env)
     assert (files_of(command), {*project.iterdir()}) == (before, names)
-    assert "docker-app-1" in run(*offline(command, *preview), cwd=project, env=without_login)
+    preview_offline(command, project, env)
     use_plain_pulumi(project, env)
 
 
@@ -105,7 +108,7 @@ def test_the_link_of_an_earlier_release_is_not_installed_through(official, comma
         run("pulumi", "install", cwd=project, env=shell(tmp_path, programs), fails=True)
     run("sh", "-c", "rm .venv && pulumi install", cwd=project, env=shell(tmp_path, official))  # docs/upgrade.md
     assert files_of(command) == before
-    assert "docker-app-1" in run(*offline(command, "preview", "--stack", "prod"), cwd=project, env=shell(tmp_path))
+    preview_offline(command, project, shell(tmp_path))
 
 
 def test_an_old_cli_accepts_the_project_file_and_starts_the_program(conda, project, tmp_path):

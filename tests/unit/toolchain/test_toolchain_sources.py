@@ -239,6 +239,8 @@ def test_the_built_language_host_gets_the_project_s_virtualenv(
     host = toolchain.ensure(quiet).bin / "pulumi-language-python"
     arguments = subprocess.check_output([host, "engine"], cwd=tmp_path / "home", text=True).splitlines()
     assert arguments == [f"-root={tmp_path}", f"-virtualenv={virtualenv}", "engine"]
+    monkeypatch.setenv("PULUMI_PYTHON_CMD", "/opt/python")
+    assert subprocess.check_output([host, "engine"], cwd=tmp_path, text=True) == "engine\n"
 
 
 def test_a_download_that_does_not_run_is_not_used(sources: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
