@@ -30,6 +30,7 @@ def test_an_installed_tool_creates_and_previews_a_project(installer, installers,
     shell = {
         "PATH": f"{tmp_path / 'bin'}:/usr/bin:/bin",
         "HOME": tmp_path,
+        "PULUMI_PLUGIN_DOWNLOAD_URL_OVERRIDES": ".*=http://127.0.0.1:1",
         "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"),
     }
     project = tmp_path / "project"
