@@ -205,7 +205,7 @@ class Stack(pulumi.ComponentResource):
                 service, self._services[service], [*images, *(resources[other] for other in after[service])]
             )
         self.services = pulumi.Output.all(
-            *(_name_once_deployed(service, resources[service]) for service in self._services)
+            *(failed_resource.once_finished(resources[service], service) for service in self._services)
         )
         self.register_outputs({"services": self.services, **written_by()})
 
@@ -305,20 +305,6 @@ class Stack(pulumi.ComponentResource):
             proposed_homes=homes,
             opts=opts,
         )
-
-
-def _name_once_deployed(name: str, service: deployed.Service) -> pulumi.Output[str]:
-    """Return the service's name once it is deployed, or has failed under ``--continue-on-error``.
-
-    A failed output would end the program before the other services are deployed.
-    """
-
-    def name_if_failed(error: Exception) -> str:
-        if failed_resource.is_cause_of(error):
-            return name
-        raise error
-
-    return service.id.recover(name_if_failed)
 
 
 def _networks(name: str, args: StackArgs) -> dict[str, dict[str, Any]]:

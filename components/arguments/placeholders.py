@@ -13,6 +13,7 @@ import pulumi
 from proxmox_swarm.settings.errors import ENCRYPTED
 from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
+from proxmox_swarm.toolchain import ToolchainError
 
 TEXT = "unknown-in-preview"
 #: Numbers that are valid ports and unlikely to be in use. Each is used once, so that two unknown ports do not conflict.
@@ -51,6 +52,8 @@ class Placeholders:
             values = {name: numbers[name] if name in as_numbers else TEXT for name in names}
             try:
                 read(values)
+            except ToolchainError as error:
+                raise pulumi.RunError(str(error)) from None
             except StackUnreadable as error:
                 first = first or error
             else:

@@ -16,7 +16,7 @@ from proxmox_swarm.components.docker_stacks.contents import PendingConfig
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.settings.errors import render
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
-from proxmox_swarm.toolchain import docker_cli
+from proxmox_swarm.toolchain import ToolchainError, docker_cli
 
 
 @dataclass(frozen=True)
@@ -76,5 +76,5 @@ def _read_file(name: str, args: Any, results: Mapping[str, Resolved], placeholde
     missing = [key for key, result in results.items() if result.value is None]
     try:
         return read_with(placeholders.variables(f"Stack {name}", missing, read_with) if missing else {})
-    except StackUnreadable as error:
+    except (StackUnreadable, ToolchainError) as error:
         raise pulumi.RunError(str(error)) from None

@@ -26,7 +26,7 @@ from proxmox_swarm.settings.stackfile import encrypted_variables
 from proxmox_swarm.state import State
 from proxmox_swarm.state.swarm import RecordedMember
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.toolchain import docker_cli
+from proxmox_swarm.toolchain import ToolchainError, docker_cli
 
 
 @dataclass(frozen=True)
@@ -106,6 +106,8 @@ def _read(settings: Settings, nodes: Sequence[capacity.DeclaredNode]) -> dict[st
     encrypted = {**encrypted_env(settings.stacks), **settings.secret_variables}
     try:
         return read_declared(settings.stacks, Path.cwd(), docker_cli.program(), encrypted)
+    except ToolchainError as error:
+        raise pulumi.RunError(str(error)) from None
     except Faults as error:
         # Report the problems of the readable stacks too, so that the user needs no second run to find them.
         specs = error.readable.values()

@@ -24,7 +24,7 @@ from proxmox_swarm.common.gc_tuning import tune_gc
 from proxmox_swarm.providers.base import logins, offline, provider_run
 from proxmox_swarm.providers.base.inputs import Props
 from proxmox_swarm.providers.base.offline import DEFERRED, MAY_BE_OFFLINE, OFFLINE
-from proxmox_swarm.providers.workarounds import changed_keys, thread_limit
+from proxmox_swarm.providers.workarounds import changed_keys, plain_errors, thread_limit
 from proxmox_swarm.providers.workarounds.wire_values import Properties, is_unknown, plain
 from proxmox_swarm.state.version import require_supported
 
@@ -64,6 +64,7 @@ class Provider(ResourceProvider, Generic[P]):
             tune_gc()
             thread_limit.raise_limit()
             changed_keys.report()
+            plain_errors.report()
         if not os.environ.get("PROXMOX_SWARM_DEBUG"):
             sys.tracebacklimit = 0
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import pulumi.runtime
+from proxmox_swarm.providers.workarounds import private_names
 
 
 def monitor() -> object | None:
     """Return an object that is new for each run of a program and each ``set_mocks``, or None if there is neither."""
-    get_monitor = getattr(getattr(pulumi.runtime, "settings", None), "get_monitor", None)
+    get_monitor = private_names.find("pulumi.runtime.settings:get_monitor")
     return get_monitor() if get_monitor else None
 
 

@@ -6,12 +6,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pulumi
-import pulumi.runtime
+
+from proxmox_swarm.providers.workarounds import private_names
 
 
 def reserve(accepted: Mapping[str, Sequence[object]]) -> None:
     """Raise pulumi.RunError for an earlier or later export of one of these names, unless it has an accepted value."""
-    root: Any = pulumi.runtime.get_root_resource()
+    get_root = private_names.find("pulumi.runtime.settings:get_root_resource")
+    root: Any = get_root() if get_root else None
     if isinstance(earlier := getattr(root, "outputs", None), dict):
         outputs = _Outputs(accepted)
         # Mocks keep one root resource for all tests, with the outputs of an earlier test's cluster.

@@ -5,22 +5,21 @@ It passes the trigger as a Python value to a field that takes a protobuf ``Value
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from google.protobuf import json_format, struct_pb2
+
+from proxmox_swarm.providers.workarounds import private_names
 
 _MESSAGE = "TransformResourceOptions"
 
 
 def repair() -> None:
     """Make this process convert the trigger. Nothing changes with an SDK that converts it, or that lacks the message."""
-    try:
-        from pulumi.runtime import _callbacks
-    except ImportError:
-        return
-    messages = getattr(_callbacks, "resource_pb2", None)
+    messages = private_names.find("pulumi.runtime._callbacks:resource_pb2")
     if hasattr(messages, _MESSAGE) and not isinstance(messages, _Messages):
-        _callbacks.resource_pb2 = _Messages(messages)  # type: ignore[attr-defined, assignment]
+        vars(sys.modules["pulumi.runtime._callbacks"])["resource_pb2"] = _Messages(messages)
 
 
 class _Messages:

@@ -1,7 +1,7 @@
 """Docker Swarm on Proxmox VE, from the virtual machine to the running stack, in one Pulumi graph.
 
 ``components`` and ``providers`` are folders at the top of the repository, and setup.py installs them as subpackages.
-The two links in this folder are for mypy, import-linter and editors. Nothing needs them at run time.
+The two links in this folder are for mypy, import-linter, editors and editable installations. A wheel does not need them.
 
 A program uses the names in ``__init__.pyi``, as in ``swarm.SwarmCluster`` after ``import proxmox_swarm as swarm``. They
 are imported on first use, because the command and the providers import this package too.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pty
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -94,7 +95,7 @@ def sh(*lines: str, shell: str = "bash") -> str:
 
 
 def test_preview_up_output_and_destroy(project: Path) -> None:
-    (project / ".venv").unlink()  # as in a colleague's clone
+    shutil.rmtree(project / ".venv")  # as in a colleague's clone
     first = sh(PROD, "pulumi preview >&2", "pulumi up --yes --skip-preview >&2", "pulumi stack output stack")
     assert first == "prod\n" and "# ours" in (project / "Pulumi.prod.yaml").read_text()
     sh(PROD, "pulumi preview --refresh=false", "test ! -e refreshed", "pulumi preview", "test -e refreshed")

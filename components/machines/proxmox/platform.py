@@ -15,6 +15,7 @@ from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.settings.model import Node, Settings
 from proxmox_swarm.state import Kind
+from proxmox_swarm.toolchain import versions
 
 #: The provider refuses to start without one of these, even for a preview in which it sends no request.
 _LOGIN_VARIABLES = ("PROXMOX_VE_API_TOKEN", "PROXMOX_VE_USERNAME", "PROXMOX_VE_AUTH_TICKET")
@@ -53,7 +54,8 @@ def _provider(settings: Settings, url: str, parent: pulumi.Resource) -> pve.Prov
         api_token=PLACEHOLDER_TOKEN if without_login else None,
         insecure=settings.proxmox.insecure,
         ssh={"nodes": addressed} if addressed else None,
-        opts=pulumi.ResourceOptions(parent=parent),
+        # The SDK would ask for the plugin of its own version, and an untested plugin could replace VMs.
+        opts=pulumi.ResourceOptions(parent=parent, version=versions.pinned().proxmoxve),
     )
 
 

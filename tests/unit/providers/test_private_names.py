@@ -15,6 +15,7 @@ import pulumi
 import pytest
 
 from proxmox_swarm.providers import workarounds
+from proxmox_swarm.providers.workarounds import sibling
 from tests.unit.components.graph import run_main
 from tests.unit.providers.test_pulumi_internals import internals
 
@@ -69,7 +70,29 @@ def plain_errors(module, remove, capsys):
     assert not hasattr(main, "traceback")
 
 
+def current_run(module, remove, capsys):
+    with pytest.MonkeyPatch.context() as patch:
+        remove(patch)
+        assert module().monitor() is None and not module().is_unit_test()
+
+
+def reserved_outputs(module, remove, capsys):
+    with pytest.MonkeyPatch.context() as patch:
+        remove(patch)
+        assert module().reserve({"nodes": []}) is None
+
+
+def transform_options(module, remove, capsys):
+    with pytest.MonkeyPatch.context() as patch:
+        remove(patch)
+        module().repair()
+        assert not hasattr(sys.modules["pulumi.runtime._callbacks"], "resource_pb2")
+
+
 CASES = [
+    (current_run, "pulumi.runtime.settings:get_monitor"),
+    (reserved_outputs, "pulumi.runtime.settings:get_root_resource"),
+    (transform_options, "pulumi.runtime._callbacks:resource_pb2"),
     (all_config, "pulumi.runtime.config:CONFIG"),
     (changed_keys, "pulumi.runtime.proto:DiffResponse"),
     (failed_resource, "pulumi.runtime.stack:ResourceRegistrationFailed"),
@@ -93,6 +116,12 @@ def test_a_workaround_survives_without_its_private_name(check, path, removed, ca
             patch.setitem(sys.modules, owner, None)
 
     check(lambda: SimpleNamespace(**runpy.run_path(str(FILES[check.__name__]))), remove, capsys)
+
+
+def test_depends_on_a_cluster_is_explained_if_the_sdk_has_no_set_of_children(monkeypatch):
+    monkeypatch.setattr(pulumi.log, "warn", warn := Mock())
+    sibling.include(SimpleNamespace(), SimpleNamespace())
+    assert "cluster.workloads" in warn.call_args.args[0]
 
 
 def test_every_private_name_has_a_case():

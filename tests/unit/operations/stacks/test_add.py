@@ -3,6 +3,7 @@
 import difflib
 import os
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,7 @@ class Project:
     def __init__(self, folder):
         self.folder, self.file, self.messages, self.encrypted = folder, folder / "Pulumi.lab.yaml", [], {}
         new_project.write(folder)
-        (folder / ".venv").unlink()
+        shutil.rmtree(folder / ".venv")
         self.include()
 
     def include(self, **more):
