@@ -93,7 +93,8 @@ def _outputs(value: object, hint: Any, path: Path) -> Iterator[tuple[Path, Any, 
     elif isinstance(value, list | tuple):
         for index, entry in enumerate(value):
             yield from _outputs(entry, entry_of(hint), (*path, index))
-    elif (own := type(value)).__module__.startswith(_COMPONENTS) and dataclasses.is_dataclass(value):
+    elif type(value).__module__.startswith(_COMPONENTS) and dataclasses.is_dataclass(value):
+        own: type = type(value)
         for field in (field for field in dataclasses.fields(value) if field.metadata != REFERENCE):
             yield from _outputs(getattr(value, field.name), _hints(own)[field.name], (*path, field.name))
 
