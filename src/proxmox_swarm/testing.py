@@ -20,6 +20,7 @@ from typing import Any
 import pulumi
 import pulumi.runtime
 
+from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY
 from proxmox_swarm.state import Kind
 from proxmox_swarm.state.urn import short_type
 
@@ -123,7 +124,7 @@ def _outputs(kind: str, name: str, inputs: Mapping[str, Any]) -> Mapping[str, An
             return {"value": _secret(made_up)}
         case Kind.NETWORK:
             return {"network_id": made_up}
-        case "pulumi:pulumi:StackReference":
+        case _ if short_type(kind) == "StackReference":
             return {"outputs": _REFERENCED, "secret_output_names": []}
     return {}
 
@@ -136,7 +137,7 @@ def _revealed(value: Any) -> Any:
     if isinstance(value, dict) and _SECRET.items() <= value.items():
         return _revealed(value["value"])
     if isinstance(value, dict):
-        return {key: _revealed(entry) for key, entry in value.items() if key != "__provider"}
+        return {key: _revealed(entry) for key, entry in value.items() if key != PROVIDER_KEY}
     return [_revealed(entry) for entry in value] if isinstance(value, list) else value
 
 

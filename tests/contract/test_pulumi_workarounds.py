@@ -23,6 +23,7 @@ from proxmox_swarm.providers.workarounds import event_log, private_names, silent
 from tests.contract.broken_provider import BrokenProvider
 from tests.contract.test_dynamic_process import Plugin, plugin, struct
 from tests.contract.test_plain_pulumi import PROD, project, sh
+from tests.unit.components import graph
 
 __all__ = ["plugin", "project"]
 
@@ -91,6 +92,31 @@ def test_plain_errors_a_provider_s_error_has_no_traceback_and_no_cause(plugin: P
     with pytest.raises(grpc.RpcError) as raised:
         plugin.delete(BrokenProvider(), "web", {"size": 1})
     assert raised.value.details().removeprefix("Exception calling application: ") == "web is in use"
+
+
+def test_current_run_the_sdk_exports_neither_its_monitor_nor_a_test_for_mocks() -> None:
+    exported = {*pulumi.__all__, *pulumi.runtime.__all__}
+    assert not [name for name in exported if re.search(r"^get_monitor|^(is|has)_.*(mock|test)", name)]
+
+
+def test_reserved_outputs_an_export_replaces_an_earlier_one() -> None:
+    assert graph.run(lambda: [pulumi.export("a", value) for value in ("first", "last")]).outputs == {"a": "last"}
+
+
+def test_sibling_a_dependency_on_a_component_omits_its_own_dependencies() -> None:
+    def program() -> None:
+        after = pulumi.ResourceOptions(depends_on=[pulumi.CustomResource("a:b:Service", "web")])
+        cluster = pulumi.ComponentResource("a:b:Cluster", "prod", None, after)
+        pulumi.CustomResource("a:b:Record", "dns", None, pulumi.ResourceOptions(depends_on=[cluster]))
+
+    assert graph.run(program).direct("Record dns") == set()
+
+
+def test_transform_options_the_sdk_passes_the_trigger_unconverted() -> None:
+    """tests/contract/test_library.py runs a transform on a VM."""
+    source = (Path(pulumi.runtime.__path__[0]) / "_callbacks.py").read_text()
+    assert "replacement_trigger = await serialize_property(" in source
+    assert "replacement_trigger=replacement_trigger," in source and "struct_pb2.Value(" not in source
 
 
 def test_own_state_the_sdk_does_not_read_it() -> None:

@@ -158,7 +158,7 @@ def test_the_commands_work_without_settings_in_a_file(example):
     assert "batch-1" in example.command("connect", "batch-1", "--", "hostname")
     example.command("drain", "batch-1")
     assert example.nodes(MANAGER)["batch-1"]["Spec"]["Availability"] == "drain"
-    example.command("activate", "batch-1")
+    example.command("undrain", "batch-1")
     example.edit({"id=4300,": 'id=4300, labels={"zone": "b"},'})
     assert "zone" in example.command("plan", check=False)
     assert "HEALTHY" in example.command("up", "--yes")

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 
 import pulumi
 import pytest
-from tests.unit.environment import clean_environment  # noqa: F401
 
 from proxmox_swarm.common.marker import marker_of
 from proxmox_swarm.components.machines.proxmox import host_checks

@@ -189,7 +189,9 @@ def test_an_anchor_may_be_defined_outside_config(project):
 
 
 def test_the_project_file_provides_defaults_and_declares_custom_keys(project):
-    (project / "Pulumi.yaml").write_text("config: {domain: {type: string}, overlays: {default: {web: {}}}}")
+    (project / "Pulumi.yaml").write_text(
+        "name: swarm\nconfig: {domain: {type: string}, overlays: {default: {web: {}}}}"
+    )
     assert read_as_command(project, GOOD + "  domain: example.org") == read_as_program(
         domain="example.org", overlays={"web": {}}
     )

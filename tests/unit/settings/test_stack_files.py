@@ -88,7 +88,7 @@ def with_wildcards(path: str) -> str:
 
 
 def test_lab_and_prod_are_the_same_cluster(lab: Settings, prod: Settings) -> None:
-    left, right = (flatten(asdict(settings)) for settings in (lab, prod))
+    left, right = (flatten({**asdict(settings), "raw": None}) for settings in (lab, prod))
     different = {with_wildcards(k) for k in left.keys() | right.keys() if left.get(k) != right.get(k)}
     assert different - MAY_DIFFER == {"stack"}
 
