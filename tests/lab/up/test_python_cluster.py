@@ -181,7 +181,7 @@ def test_a_new_parent_and_a_transform_replace_and_restart_nothing(example):
 def test_deploy_keeps_the_programs_other_resources_and_outputs(example):
     before = example.outputs(STACK)
     (example.project / "shop.yaml").write_text(SHOP.replace("started", "again"))
-    example.command("deploy", "shop")
+    example.command("deploy", "shop", "--yes")
     assert example.command("shell", "shop_db", "--", "cat", "/data/row") == "kept\n"
     assert "again" in example.command("logs", "shop_db")
     assert example.outputs(STACK) == before and example.changes() == {}
