@@ -112,6 +112,8 @@ class Deployment:
             return totals
 
         self.outputs = after_deploy(state.outputs, deployed, pulumi.Output.from_input(once_reported()))
+        if scope.has_other_resources:
+            kept.wait_for([*known.values(), *declared])
         return replace(swarm, ready=ready, find_node=partial(self._node, swarm.members, ready))
 
     def groups(self, cluster: pulumi.Resource) -> tuple[ManagerQuorum, dict[str, WorkerPool]]:

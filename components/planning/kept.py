@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 
 import pulumi
 
+from proxmox_swarm.providers.workarounds import own_state
 from proxmox_swarm.state import Urn
 from proxmox_swarm.state.deploy_scope import Kept
 
@@ -31,6 +33,12 @@ def register(
         else:
             known[urn] = pulumi.ComponentResource(urn.type, urn.name, None, opts)
         earlier = [known[urn]]
+
+
+def wait_for(resources: Sequence[pulumi.Resource]) -> None:
+    """Return when the resources are registered, so that the user's program does not register its own among them."""
+    with suppress(Exception):  # Pulumi reports the resource that failed.
+        own_state.wait_for(once_registered(resources).future())
 
 
 def once_registered(resources: Sequence[pulumi.Resource]) -> pulumi.Output[Sequence[pulumi.Resource]]:

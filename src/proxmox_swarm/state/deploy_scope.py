@@ -46,10 +46,13 @@ class DeployScope:
     removed: Sequence[str]
     #: The resources that the targets refer to.
     needed: Sequence[Kept]
-    #: The resources that depend on a target. Pulumi would delete those that the program does not register.
+    #: The resources to register after the targets. Pulumi would delete an unregistered one that depends on a target.
+    #: The others are those that the program's own resources depend on; see planning/kept.py.
     dependents: Sequence[Kept]
     #: The values of ``--env`` by stack. A preview needs them before they are saved.
     variables: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    #: Whether the user's program has resources that depend on the cluster.
+    has_other_resources: bool = False
 
     @staticmethod
     def of(settings: Settings, specs: Mapping[str, StackSpec], state: State) -> DeployScope:
@@ -78,19 +81,22 @@ class DeployScope:
 
         dependents = _dependents(targets, recorded)
         needed = {urn for urn, r in recorded.items() if _is_referenced(r, specs.values())}
-        # A user's own resources are registered in parallel, so what they need must come first; see planning/kept.py.
-        theirs = {needs for urn, r in recorded.items() if not _is_ours(urn) for needs in r.dependencies}
-        needed |= {urn for urn in theirs if _is_ours(urn) and recorded[urn].in_cluster and recorded[urn].is_dynamic}
         needed -= targets | dependents
-        for urn in needed | dependents:
+        theirs = {on for urn, r in recorded.items() if not _is_ours(urn) for on in r.dependencies if _is_ours(on)}
+        if theirs:  # The program may ask for these components, which are otherwise copied with the members.
+            needed |= {urn for urn in recorded if urn.type in _PARTS_OF_THE_CLUSTER and _is_ours(urn)}
+        for urn in needed | dependents | theirs:
             while (urn := recorded[urn].parent) in recorded and _is_ours(urn):
-                needed |= {urn} - dependents - {top}
+                needed |= {urn} - dependents - targets - {top}
+        registered = _with_dependencies(needed, recorded) | targets | ({key} if used else set())
+        dependents |= {urn for urn in theirs - registered if recorded[urn].is_dynamic}
 
         def kept(urns: set[Urn]) -> list[Kept]:
             return [Kept(u, r.parent, r.custom) for u, r in recorded.items() if u in urns]
 
         names = list(specs), sorted(secrets & settings.secrets.keys()), overlays
-        return DeployScope(*names, sorted(targets), sorted(own - declared), kept(needed), kept(dependents))
+        urns = sorted(targets), sorted(own - declared), kept(needed), kept(dependents)
+        return DeployScope(*names, *urns, has_other_resources=bool(theirs))
 
     @staticmethod
     def read(file: str) -> DeployScope:
@@ -163,6 +169,14 @@ def _dependents(targets: set[Urn], recorded: Mapping[Urn, Resource]) -> set[Urn]
         if found & {resource.parent, *resource.dependencies}:
             found.add(urn)
     return {urn for urn in found - targets if _is_ours(urn)}
+
+
+def _with_dependencies(urns: set[Urn], recorded: Mapping[Urn, Resource]) -> set[Urn]:
+    found = set(urns)
+    for urn, resource in reversed(list(recorded.items())):
+        if urn in found:
+            found.update(resource.dependencies)
+    return found
 
 
 def _is_ours(urn: Urn) -> bool:

@@ -43,6 +43,37 @@ def test_a_vm_component_below_the_parent_is_not_a_node():
     assert with_parent().vms["docker-app-2"].node == "docker-app-2"
 
 
+def scope_of(state: State, stack: str) -> DeployScope:
+    parts = ("services", "networks", "secrets", "configs", "builds")
+    parts += ("external_secrets", "external_networks", "external_configs", "service_specs")
+    spec = SimpleNamespace(name=stack, **{part: {} for part in parts})
+    return DeployScope.of(replace(prod(), registries={}), {stack: spec}, state)
+
+
+def test_deploy_registers_what_the_users_resources_depend_on_and_nothing_twice():
+    """Pulumi copies the unregistered dependencies of a registered resource, and then takes one for a duplicate."""
+    state = with_parent()
+    assert not scope_of(state, "edge").has_other_resources
+    everything = [r.urn for r in state.resources if r.custom and r.urn.types[0] == PARENT]
+    state.deployment["resources"].append({"urn": TOP.child("my:own:Dns", "dns"), "dependencies": everything})
+    scope, records, seen = scope_of(state, "edge"), {r.urn: r for r in state.resources}, set()
+
+    def copy(urn):
+        if urn in records and urn not in seen:
+            seen.add(urn)
+            for other in (records[urn].parent, *records[urn].dependencies):
+                copy(other)
+
+    workloads = {one.urn for one in scope.needed if Kind.WORKLOADS in Urn(one.urn).types}
+    first, then = ([one.urn for one in scope.needed if (one.urn in workloads) == late] for late in (False, True))
+    for urn in (*first, state.named(Kind.WORKLOADS)["workloads"].urn, *then, *(one.urn for one in scope.dependents)):
+        assert urn not in seen
+        copy(urn)
+    assert scope.has_other_resources
+    assert {urn for urn in everything if records[urn].is_dynamic} <= {*seen, *scope.targets}
+    assert {vm.urn for vm in state.named(Kind.VIRTUAL_MACHINE).values()} <= {*first}
+
+
 def test_deploy_registers_no_resource_of_the_users_program():
     state = with_parent()
     (cluster,), service = state.named(Kind.SWARM_CLUSTER).values(), next(iter(state.services.values()))
@@ -54,11 +85,7 @@ def test_deploy_registers_no_resource_of_the_users_program():
     ]
     state.deployment["resources"] += own
     service.record["dependencies"].append(database)
-    parts = ("services", "networks", "secrets", "configs", "builds")
-    parts += ("external_secrets", "external_networks", "external_configs", "service_specs")
-    name = service.parent.name
-    spec = SimpleNamespace(name=name, **{part: {} for part in parts})
-    scope = DeployScope.of(replace(prod(), registries={}), {name: spec}, state)
+    scope = scope_of(state, service.parent.name)
     kept = {one.urn for one in (*scope.needed, *scope.dependents)}
     assert service.urn in scope.targets and {member.urn for member in state.members.values()} <= kept
     assert not kept & {TOP, *(one["urn"] for one in own)}

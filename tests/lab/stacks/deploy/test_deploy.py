@@ -29,6 +29,8 @@ from proxmox_swarm.components.stack import Stack, StackArgs
 async def main():
     cluster = await declare()
     Stack("own", StackArgs(swarm=cluster.ref(), configs={"a": "a", "b": "b"}))
+    for name, part in {"all": cluster, "vm": cluster.virtual_machines["docker-app-1"], "quorum": cluster.quorum}.items():
+        Stack(name, StackArgs(swarm=cluster.ref(), configs={"a": "a"}, after=[part]), pulumi.ResourceOptions(depends_on=part))
     pulumi.export("engine", cluster.node("docker-app-1").engine_id)
 
 pulumi.run(main)
