@@ -13,8 +13,6 @@ from tests.contract.installing import add_production_stack, offline, run, shell
 
 pytestmark = pytest.mark.slow
 
-#: The provider wants credentials, but makes no call in the preview of a new stack.
-TOKEN = {"PROXMOX_VE_API_TOKEN": "a@pve!t=00000000-0000-0000-0000-000000000000"}
 #: A resource of the package that needs no node.
 PROGRAM = """
 import sys, pulumi
@@ -75,7 +73,7 @@ def preview_offline(command: Path | str, project: Path, env: dict[str, str]) -> 
 
 def use_plain_pulumi(project: Path, env: dict[str, str]) -> None:
     """Preview the production stack, and take a small program through the other commands."""
-    options = {"cwd": project, "env": env | TOKEN}
+    options = {"cwd": project, "env": env}
     run("pulumi", "stack", "init", "prod", **options)
     preview = run(*offline("pulumi", "preview"), **options)
     assert "VmLegacy docker-app-1" in preview and "Service edge_gateway" in preview
@@ -111,11 +109,24 @@ def test_the_link_of_an_earlier_release_is_not_installed_through(official, comma
     preview_offline(command, project, shell(tmp_path))
 
 
-def test_an_old_cli_accepts_the_project_file_and_starts_the_program(conda, project, tmp_path):
-    (project / "__main__.py").write_text("import pulumi\nraise pulumi.RunError('the program decides')\n")
+def test_an_old_cli_is_refused_with_the_version_that_is_needed(conda, project, tmp_path):
     options = {"cwd": project, "env": shell(tmp_path, conda)}
     run("pulumi", "stack", "init", "prod", **options)
-    assert "the program decides" in run(*offline("pulumi", "preview"), fails=True, **options)
+    output = run(*offline("pulumi", "up", "--yes", "--skip-preview"), fails=True, **options)
+    assert f"CLI {versions.pinned().pulumi} or newer" in output and "Traceback" not in output
+    assert "swarm:" not in run("pulumi", "stack", "export", **options).replace("::swarm::", "")
+
+
+def test_the_commands_of_the_readme_preview_the_example(official, tmp_path):
+    example = wheel.copy_checkout(tmp_path / "clone", links=True) / "examples" / "cluster"
+    options = {"cwd": example, "env": shell(tmp_path, official)}
+    (tmp_path / ".ssh").mkdir()
+    run("ssh-keygen", "-qt", "ed25519", "-N", "", "-f", tmp_path / ".ssh" / "id_ed25519")
+    *before, preview, _up = (
+        (wheel.ROOT / "README.md").read_text().split("cd examples/cluster\n")[1].split("```")[0].splitlines()
+    )
+    run("sh", "-ec", "\n".join(before), **options)
+    assert "Service hello_web" in run(*offline("sh", "-c", preview), **options)
 
 
 def test_make_and_pulumi_install_share_the_environment_of_a_clone(official, tmp_path):

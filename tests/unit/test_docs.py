@@ -20,7 +20,7 @@ from proxmox_swarm.settings.reference import keys_of, kind, models
 
 ROOT = Path(__file__).parents[2]
 MANUAL = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-PAGES = [*MANUAL, *sorted((ROOT / "examples").rglob("*.md"))]
+PAGES = [*MANUAL, *sorted((ROOT / "examples").glob("*/*.md"))]  # not those in an example's .venv
 PACKAGE = ROOT / "src" / "proxmox_swarm"
 TOP_LEVEL = sorted(path.parent.name for path in PACKAGE.glob("*/__init__.py"))
 

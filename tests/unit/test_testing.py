@@ -86,6 +86,7 @@ def test_the_example_is_short_and_declares_what_it_says(monkeypatch):
     mocks = swarm.testing.run(lambda: runpy.run_path("__main__.py") and None, config=config)
     assert sorted(member["role"] for member in mocks.inputs("Member").values()) == ["manager"] * 3 + ["worker"] * 2
     assert len((folder / "__main__.py").read_text().splitlines()) < 40
+    assert (folder / "__main__.py").read_text().split("\n\n", 1)[1] in (ROOT / "README.md").read_text()
 
 
 def test_pulumis_own_test_functions_work_with_these_mocks_and_with_plain_ones():
