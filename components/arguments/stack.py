@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, is_dataclass
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,8 @@ from proxmox_swarm.components.arguments import inputs
 from proxmox_swarm.components.arguments.inputs import Resolved
 from proxmox_swarm.components.arguments.placeholders import Placeholders, unknown
 from proxmox_swarm.components.docker_stacks.contents import PendingConfig
+from proxmox_swarm.components.service import Service
+from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.settings.errors import render
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
@@ -34,7 +36,16 @@ class Declared:
 def read(name: str, args: Any) -> Declared:
     """Read the Compose file of a ``StackArgs``, once its variables have their values. Raises pulumi.RunError."""
     owner = f"Stack {name}"
+    if not is_dataclass(args):
+        raise pulumi.RunError(f"{owner}: the second argument must be a StackArgs, not {type(args).__name__}")
     outputs = inputs.outputs_in(owner, args, type(args))
+    if not isinstance(args.swarm, SwarmRef):
+        raise pulumi.RunError(
+            f"{owner}: swarm must be `cluster.ref()` or `SwarmRef.of(...)`, not {type(args.swarm).__name__}"
+        )
+    for key, service in args.services.items():
+        if not isinstance(service, Service):
+            raise pulumi.RunError(f"{owner}: services.{key} must be a Service, not {type(service).__name__}")
     resolved = inputs.resolve(
         owner, {path: output for path, output in outputs.items() if path[0] in ("env", "configs")}
     )

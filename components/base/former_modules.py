@@ -12,6 +12,7 @@ MOVED = {
     "established": "planning.last_up",
     "former_names": "base.former_names",
     "last_up": "planning.last_up",
+    "machines.proxmox.virtual_machine": "virtual_machine",
     "member_group": "nodes.member_group",
     "node": "nodes.node",
     "offline_node": "nodes.offline_node",
@@ -25,5 +26,5 @@ MOVED = {
 
 def present_name(name: str) -> str:
     """Return the import path of the module that had this path, or "" if no module had it."""
-    package, _, module = name.rpartition(".")
-    return f"{PACKAGE}.{MOVED[module]}" if package == PACKAGE and module in MOVED else ""
+    former = name.removeprefix(f"{PACKAGE}.")
+    return f"{PACKAGE}.{MOVED[former]}" if former != name and former in MOVED else ""

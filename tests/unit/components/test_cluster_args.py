@@ -162,6 +162,21 @@ def test_each_option_of_a_service_takes_an_output_or_names_it(field):
             run(program)
 
 
+@pytest.mark.parametrize(
+    ("declare", "name"),
+    [
+        (lambda: swarm.SwarmCluster("prod"), "SwarmClusterArgs"),
+        (lambda: swarm.Stack("shop", {"file": "compose.yaml"}), "StackArgs"),
+        (lambda: swarm.Stack("shop", swarm.StackArgs(swarm=Database())), "cluster.ref()"),
+        (lambda: stack(services={"web": {"image": "nginx:1"}}), "services.web"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_an_argument_of_another_class_is_refused_by_name(declare, name):
+    with golden.raises(pulumi.RunError, name):
+        run(declare)
+
+
 def declare_with(kind, file, env):
     """Declare a Docker stack in the cluster's arguments, or as a component."""
     return cluster(stacks={"shop": {"file": file, "env": env}}) if kind == "cluster" else stack(file=file, env=env)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from importlib import import_module
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pulumi
 import pytest
 
+from proxmox_swarm.components.base import former_modules
 from proxmox_swarm.components.features import firewall, glusterfs
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.components.nodes.node import SwarmNode
@@ -62,3 +64,8 @@ def test_functions_that_took_dictionaries_still_take_them():
     settings, node = Mock(proxmox=Mock(hosts={"pve01": Mock(snippets="local")})), Mock(generation=2, host="pve01")
     snippet = {"nodeName": "pve01", "datastoreId": "local"}
     assert [rebuild.needs_other_file(settings, node, {"generation": n}, snippet) for n in (1, 2)] == [True, False]
+
+
+@pytest.mark.parametrize(("former", "present"), former_modules.MOVED.items())
+def test_a_moved_module_is_the_same_module_under_its_released_path(former, present):
+    assert import_module(f"{former_modules.PACKAGE}.{former}") is import_module(f"{former_modules.PACKAGE}.{present}")
