@@ -27,11 +27,9 @@ IN_PYTHON = """
 import json
 from pathlib import Path
 import pulumi
-from proxmox_swarm import settings
-from proxmox_swarm.components.swarm_cluster import SwarmCluster
+import proxmox_swarm as swarm
 
-raw = json.loads(Path(f"{pulumi.get_stack()}.json").read_text())
-SwarmCluster("cluster", settings.load(raw, project=pulumi.get_project(), stack=pulumi.get_stack(), base=Path.cwd()))
+swarm.SwarmCluster("homelab", swarm.SwarmClusterArgs(**json.loads(Path(f"{pulumi.get_stack()}.json").read_text())))
 """
 COMPOSE = """
 services:
