@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, is_dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -36,7 +36,7 @@ class Declared:
 def read(name: str, args: Any) -> Declared:
     """Read the Compose file of a ``StackArgs``, once its variables have their values. Raises pulumi.RunError."""
     owner = f"Stack {name}"
-    if not is_dataclass(args):
+    if not hasattr(args, "swarm"):
         raise pulumi.RunError(f"{owner}: the second argument must be a StackArgs, not {type(args).__name__}")
     outputs = inputs.outputs_in(owner, args, type(args))
     if not isinstance(args.swarm, SwarmRef):

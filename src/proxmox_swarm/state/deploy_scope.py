@@ -95,8 +95,10 @@ class DeployScope:
             return [Kept(u, r.parent, r.custom) for u, r in recorded.items() if u in urns]
 
         names = list(specs), sorted(secrets & settings.secrets.keys()), overlays
-        urns = sorted(targets), sorted(own - declared), kept(needed), kept(dependents)
-        return DeployScope(*names, *urns, has_other_resources=bool(theirs))
+        removed = sorted(own - declared)
+        return DeployScope(
+            *names, sorted(targets), removed, kept(needed), kept(dependents), has_other_resources=bool(theirs)
+        )
 
     @staticmethod
     def read(file: str) -> DeployScope:
