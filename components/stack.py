@@ -33,11 +33,11 @@ from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.schema import ReadAs
 from proxmox_swarm.state import Kind
 from proxmox_swarm.state.version import written_by
+from proxmox_swarm.swarm.data import volume_names
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import volume_names
 from proxmox_swarm.swarm.objects.external_use import KINDS
+from proxmox_swarm.swarm.objects.labels import ACCEPT, STACK
 from proxmox_swarm.swarm.services import service_spec
-from proxmox_swarm.swarm.services.labels import ACCEPT, STACK
 
 #: The default for ``StackArgs.timeout``, in seconds.
 DEPLOY = 600

@@ -16,17 +16,18 @@ from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.service_data import lacks_home
 from proxmox_swarm.state.swarm import RecordedService
+from proxmox_swarm.swarm.data import homes, mounts, task_loss
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.home_choice import Choice
+from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import homes, mounts, versioned_names
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.services import images, service_spec, task_data
-from proxmox_swarm.swarm.services.data_survey import Survey
+from proxmox_swarm.swarm.objects import versioned_names
+from proxmox_swarm.swarm.objects.labels import has_external_replicas
+from proxmox_swarm.swarm.objects.placement import may_run
+from proxmox_swarm.swarm.services import images, service_spec
 from proxmox_swarm.swarm.services.drift import live_fields
-from proxmox_swarm.swarm.services.home_choice import Choice
-from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.services.next_spec import rename_references
-from proxmox_swarm.swarm.services.placement import may_run
 
 #: The ``data`` input of each service, by name.
 Proposals = Mapping[str, list[dict[str, str]]]
@@ -125,7 +126,7 @@ class DataPlan:
             versioned, assumed = self._with_versions(declared[name], spec)
             self.effects += _of_takeover(spec, versioned, survey, assumed=assumed)
         for name in sorted(removed):
-            self.effects += task_data.losses(self.before.services[name], survey, removed=True)
+            self.effects += task_loss.losses(self.before.services[name], survey, removed=True)
 
     def report(self, without_secrets: Callable[[str], str], *, refuse: bool) -> None:
         """Announce the effects. With ``refuse``, raise pulumi.RunError if a service would be separated from its data."""
@@ -217,4 +218,4 @@ def _of_takeover(live: ServiceSpec, spec: ServiceSpec, survey: Survey, *, assume
         impact, text = Impact.CHANGE, "taken over; no task restarts"
     yield Effect("service", spec.name, impact, text, Topic.TAKEOVER, fields)
     if impact is not Impact.CHANGE:
-        yield from task_data.losses(live, survey)
+        yield from task_loss.losses(live, survey)

@@ -26,8 +26,8 @@ from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import service_spec
-from proxmox_swarm.swarm.services.placement import may_run
 
 
 def plan(

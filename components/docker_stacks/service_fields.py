@@ -11,7 +11,7 @@ import pulumi
 
 from proxmox_swarm.components.service import Bind, File, Resources, Service, Tmpfs, Volume
 from proxmox_swarm.swarm.engine.service_view import Mode
-from proxmox_swarm.swarm.services.labels import ACCEPT, STACK
+from proxmox_swarm.swarm.objects.labels import ACCEPT, STACK
 
 _GIB = 1 << 30
 

@@ -27,9 +27,9 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.swarm import RecordedService, RecordedVolumes
+from proxmox_swarm.swarm.data import volume_names
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import volume_names
-from proxmox_swarm.swarm.services.data_survey import Survey
 
 
 @dataclass(frozen=True)

@@ -12,9 +12,9 @@ from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.gluster_server import GlusterServer
 from proxmox_swarm.providers.nodes.gluster_volume import GlusterVolume
 from proxmox_swarm.settings.model import Node, Settings
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.engine.view import Json
-from proxmox_swarm.swarm.objects import mounts
 
 
 def before_join(node: FeatureNode, after: Resources) -> Resources:

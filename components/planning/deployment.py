@@ -38,7 +38,7 @@ from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, Resource, State, Urn
 from proxmox_swarm.state.deploy_scope import DeployScope, Kept
 from proxmox_swarm.swarm.objects import network_spec, versioned_names
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 
 #: The fields through which the services of two stacks can conflict.
 _SHARED_FIELDS = ("ports", "networks", "reservations", "limits", "endpoint_mode", "max_concurrent", "total_completions")

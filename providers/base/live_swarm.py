@@ -13,8 +13,8 @@ from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.base.inputs import Props, targets
 
 if TYPE_CHECKING:
+    from proxmox_swarm.swarm.data.data_survey import Survey
     from proxmox_swarm.swarm.engine.managers import Swarm
-    from proxmox_swarm.swarm.services.data_survey import Survey
 
 #: The seconds that the managers have to respond.
 TIMEOUT = 10.0
@@ -36,7 +36,7 @@ def survey(
 
     ``with_unnamed`` adds the nodes whose name is not known, by their ID.
     """
-    from proxmox_swarm.swarm.services.data_survey import Survey
+    from proxmox_swarm.swarm.data.data_survey import Survey
 
     with suppress(OperationError):
         if swarm := reach(managers, cluster_id):

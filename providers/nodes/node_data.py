@@ -18,7 +18,7 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 
 if TYPE_CHECKING:
     from proxmox_swarm.settings.model import Settings
-    from proxmox_swarm.swarm.services.node_data import Event, NodeData
+    from proxmox_swarm.swarm.data.node_loss import Event, NodeData
 
 VM_DELETED, REINSTALLED = "its VM was deleted", "the machine was reinstalled"
 
@@ -48,14 +48,14 @@ def guard_input(settings: Settings, *, examined: bool) -> dict[str, Any] | None:
 
 def announce_drain(props: Props) -> None:
     """Announce the data that the node's tasks lose when they are replaced."""
-    from proxmox_swarm.swarm.services.node_data import Event
+    from proxmox_swarm.swarm.data.node_loss import Event
 
     _announce(props, Event())
 
 
 def announce_member_change(olds: Props, news: Props) -> None:
     """Announce the data that a member loses in a drain, or has lost in a reinstallation that kept its host key."""
-    from proxmox_swarm.swarm.services.node_data import BOOT_DISK, Event
+    from proxmox_swarm.swarm.data.node_loss import BOOT_DISK, Event
 
     if olds.get("machine") != news.get("machine") or (news.get("shared") and olds["host_key"] != news["host_key"]):
         return  # The program or HostState reports a new machine.
@@ -69,7 +69,7 @@ def announce_member_change(olds: Props, news: Props) -> None:
 def check_rebuild(host: Props) -> None:
     """Announce the data that is lost with a VM, unless the program has. Raises OperationError without permission."""
     from proxmox_swarm.settings.run_options import RunOptions
-    from proxmox_swarm.swarm.services.node_data import BOOT_DISK, Event, rebuild_refusal
+    from proxmox_swarm.swarm.data.node_loss import BOOT_DISK, Event, rebuild_refusal
 
     node, run = host["node"], RunOptions.of(os.environ)
     # With --target, Pulumi does not pass the settings on, so all data is guarded.
@@ -83,8 +83,8 @@ def check_rebuild(host: Props) -> None:
 
 
 def _announce(props: Props, event: Event) -> NodeData:
-    from proxmox_swarm.swarm.services.data_survey import Survey
-    from proxmox_swarm.swarm.services.node_data import NodeData
+    from proxmox_swarm.swarm.data.data_survey import Survey
+    from proxmox_swarm.swarm.data.node_loss import NodeData
 
     survey = live_swarm.survey(props["managers"], [props], with_unnamed=True) or Survey()
     shared = provider_run.current.declared.data_guards.get(props["node"], {}).get("shared", ())

@@ -17,9 +17,9 @@ from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.providers.workloads import predecessors
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.objects.network_spec import FIELDS, IPAM, network_fields
 from proxmox_swarm.swarm.objects.versioned_names import NAME_LABEL
-from proxmox_swarm.swarm.services.labels import STACK
 
 if TYPE_CHECKING:
     from proxmox_swarm.swarm.engine.managers import Swarm

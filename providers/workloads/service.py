@@ -24,7 +24,8 @@ from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY, is_unk
 from proxmox_swarm.providers.workloads import predecessors, service_data
 from proxmox_swarm.providers.workloads.service_data import HOMES, PROPOSED
 from proxmox_swarm.swarm.engine import service_view
-from proxmox_swarm.swarm.services import labels, service_spec
+from proxmox_swarm.swarm.objects import labels
+from proxmox_swarm.swarm.services import service_spec
 
 #: The inputs that are not fields of the service spec. Only older states have ``volumes``.
 NON_SPEC_INPUTS = ("managers", "cluster_id", "network_ids", "timeout", "accept", "auth", "volumes", "nodes", "once")
@@ -281,7 +282,7 @@ def _apply(
 ) -> dict[str, Any]:
     """Deploy the service, and return its outputs. A service that fails to converge is reported, and also recorded."""
     from proxmox_swarm.settings.run_options import RunOptions
-    from proxmox_swarm.swarm.objects import homes
+    from proxmox_swarm.swarm.data import homes
     from proxmox_swarm.swarm.services import deploy, digests
 
     _take_over(props)

@@ -17,10 +17,10 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.services import service_spec
 
 if TYPE_CHECKING:
+    from proxmox_swarm.swarm.data.data_survey import Survey
+    from proxmox_swarm.swarm.data.homes import Home
     from proxmox_swarm.swarm.engine.api import EngineApi
     from proxmox_swarm.swarm.engine.managers import Swarm
-    from proxmox_swarm.swarm.objects.homes import Home
-    from proxmox_swarm.swarm.services.data_survey import Survey
 
 #: The input with the homes that the program proposes. It describes one run, so it is not recorded in the outputs.
 PROPOSED = "data"
@@ -33,7 +33,7 @@ _PLACING = ("name", "labels", "mounts", "constraints", "mode", "replicas", "max_
 
 def proposed(props: Props) -> list[Home]:
     """Return the homes that the program proposes for the service."""
-    from proxmox_swarm.swarm.objects.homes import Home
+    from proxmox_swarm.swarm.data.homes import Home
 
     entries = plain(props.get(PROPOSED))
     return [] if is_unknown(entries) else [Home(**entry) for entry in entries or ()]
@@ -45,7 +45,7 @@ def lacks_home(olds: Props, news: Props) -> bool:
         return False
     if olds.get(HOMES) is not None:
         return bool(news.get(PROPOSED)) and any(olds[HOMES].get(home.key) is None for home in proposed(news))
-    from proxmox_swarm.swarm.services.home_choice import needing_home
+    from proxmox_swarm.swarm.data.home_choice import needing_home
 
     return bool(proposed(news)) or any(not mount.read_only for mount in needing_home(recorded_spec(olds)))
 
@@ -63,8 +63,8 @@ def refreshed(props: Props, held: Sequence[Home]) -> dict[str, Any]:
 
 def apply_homes(props: Props) -> dict[str, Any] | None:
     """Give a live service its homes, and return the output. Return None if its task must now move back to them."""
+    from proxmox_swarm.swarm.data.data_survey import Survey
     from proxmox_swarm.swarm.services import homing
-    from proxmox_swarm.swarm.services.data_survey import Survey
 
     swarm, hosts = swarm_of(props), targets(props["nodes"])
     deadline = swarm.deadline(props["timeout"])
@@ -77,8 +77,8 @@ def apply_homes(props: Props) -> dict[str, Any] | None:
 
 def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: bool) -> None:
     """Announce the data that is lost with the tasks, and a changed digest."""
-    from proxmox_swarm.swarm.services import task_data
-    from proxmox_swarm.swarm.services.data_survey import Survey
+    from proxmox_swarm.swarm.data import task_loss
+    from proxmox_swarm.swarm.data.data_survey import Survey
 
     def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
         deadline = swarm.deadline(TIMEOUT)
@@ -97,30 +97,30 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
             announce(
                 Effect("service", olds["name"], Impact.CHANGE, "its tasks meet the new constraints", Topic.NO_RESTART)
             )
-    for effect in task_data.losses(recorded_spec(olds), survey) if replaces_tasks else ():
+    for effect in task_loss.losses(recorded_spec(olds), survey) if replaces_tasks else ():
         announce(effect)
 
 
 def warn_of_image_volumes(engine: EngineApi, props: Props) -> None:
     """Warn about the volumes that a deployed service's image declares, and that the service does not mount."""
-    from proxmox_swarm.swarm.services import task_data
-    from proxmox_swarm.swarm.services.data_survey import Survey
-    from proxmox_swarm.swarm.services.home_choice import lasting_data
+    from proxmox_swarm.swarm.data import task_loss
+    from proxmox_swarm.swarm.data.data_survey import Survey
+    from proxmox_swarm.swarm.data.home_choice import lasting_data
 
     if props["nodes"]:
         with suppress(OperationError):
             survey = Survey.read(engine, targets(props["nodes"]), swarm_of(props).access, Deadline.after(TIMEOUT))
-            for mount, located in task_data.per_task(recorded_spec(props), survey).items():
+            for mount, located in task_loss.per_task(recorded_spec(props), survey).items():
                 # A client of a database often has the server's image, and keeps its own data elsewhere.
                 is_unused = bool(lasting_data(recorded_spec(props))) and all(found.empty for found in located.values())
                 if mount.kind == "image" and not is_unused:
-                    say(props["name"], f"warning: {task_data.warning(mount)}")
+                    say(props["name"], f"warning: {task_loss.warning(mount)}")
 
 
 def _tasks_may_stay(service: str, constraints: Any, survey: Survey) -> bool:
     """Return whether the nodes of a service's tasks meet these constraints, once this run has labeled them by name."""
     from proxmox_swarm.swarm.engine import nodes
-    from proxmox_swarm.swarm.services.placement import may_run
+    from proxmox_swarm.swarm.objects.placement import may_run
 
     def allows(name: str) -> bool:
         node = survey.nodes[name]

@@ -280,7 +280,7 @@ AREAS = {
     "settings/schema/": [*JOURNEYS, UPGRADE],
     **{
         path: ["lab/recovery/test_volume_backups", "lab/stacks/shipped/test_backup"]
-        for path in ("swarm/backups/", "operations/stacks/backups", "cli/volume_backups", "plan/backups")
+        for path in ("swarm/transfer/backups/", "operations/stacks/backups", "cli/volume_backups", "plan/backups")
     },
     **{path: ["lab/recovery/test_status_effects"] for path in ("host/probes", "host/remote/probes")},
     "stacks/backup/": [
@@ -309,6 +309,9 @@ AREAS = {
     "swarm/engine/": QUORUM,
     "swarm/membership/": [*QUORUM, SINGLE_MANAGER],
     "swarm/objects/": OBJECTS,
+    "swarm/objects/labels": SERVICES,
+    "swarm/objects/placement": SERVICES,
+    "swarm/data/": [*OBJECTS, TRANSITIONS, "lab/stacks/test_handover"],
     "swarm/quorum/": QUORUM,
     "swarm/recovery/": ["lab/recovery/*", SINGLE_MANAGER, "lab/nodes/test_proxmox_host_offline"],
     "swarm/services/": [*SERVICES, "lab/stacks/test_stack_commands", SERVICE_COMMANDS],
@@ -331,16 +334,22 @@ AREAS = {
     "swarm/membership/drain": [*MEMBERS, REQUESTS, WAITING],
     "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL],
     "compose/export/": ["lab/stacks/test_stack_import"],
-    "swarm/services/move/": ["lab/stacks/test_volume_move", WAITING],
+    "swarm/transfer/": ["lab/stacks/test_volume_move", WAITING],
     **{
         path: [*OBJECTS, TRANSITIONS]
-        for path in ("swarm/services/hom", "swarm/services/data_survey", "host/storage", "host/remote/storage")
+        for path in (
+            "swarm/services/homing",
+            "swarm/data/home",
+            "swarm/data/data_survey",
+            "host/storage",
+            "host/remote/storage",
+        )
     },
     **{
         path: [DATA_LOSS, TRANSITIONS]
-        for path in ("swarm/services/node_data", "providers/nodes/node_data", "components/planning/checks/node_events")
+        for path in ("swarm/data/node_loss", "providers/nodes/node_data", "components/planning/checks/node_events")
     },
-    **{path: [WAITING] for path in ("swarm/services/local_data", "swarm/services/rollout/data_health")},
+    **{path: [WAITING] for path in ("swarm/services/restart_loss", "swarm/services/rollout/data_health")},
     "swarm/status/": [WAITING, "lab/recovery/test_status*", "lab/up/test_first_up"],
     "tests/chaos/": ["lab/lab/test_chaos"],
     "tests/contract/": ["contract/*"],

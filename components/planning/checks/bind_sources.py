@@ -16,10 +16,10 @@ from proxmox_swarm.providers.base.inputs import targets
 from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import Kind, State
+from proxmox_swarm.swarm.data.home_choice import needing_home
+from proxmox_swarm.swarm.data.locations import ask_each
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects.locations import ask_each
 from proxmox_swarm.swarm.services import service_spec
-from proxmox_swarm.swarm.services.home_choice import needing_home
 
 #: The seconds that all nodes have to respond. A slower node is skipped.
 TIMEOUT = 5.0

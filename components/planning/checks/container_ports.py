@@ -15,9 +15,9 @@ from proxmox_swarm.compose.capacity.constraints import matching_nodes
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import State
+from proxmox_swarm.swarm.data.locations import ask_each
 from proxmox_swarm.swarm.engine.access import SSH
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects.locations import ask_each
 
 
 def examine(

@@ -25,7 +25,8 @@ from proxmox_swarm.settings.schema import Generate
 from proxmox_swarm.settings.stackfile import ENCRYPTED
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services import labels, service_spec
+from proxmox_swarm.swarm.objects import labels
+from proxmox_swarm.swarm.services import service_spec
 
 
 def examine(

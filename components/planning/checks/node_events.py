@@ -27,11 +27,9 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.machines import RecordedHost
-from proxmox_swarm.swarm.engine.parallel import map_parallel
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.node_data import (
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.data.node_loss import (
     ALL_DISKS,
     BOOT_DISK,
     Event,
@@ -39,6 +37,8 @@ from proxmox_swarm.swarm.services.node_data import (
     rebuild_refusal,
     removal_refusal,
 )
+from proxmox_swarm.swarm.engine.parallel import map_parallel
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 
 def check(settings: Settings, planned: Planned, recorded: State, run: RunOptions) -> Collection[str]:

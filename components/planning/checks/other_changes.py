@@ -18,8 +18,8 @@ from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.resource import Json
-from proxmox_swarm.swarm.services import shared_data
-from proxmox_swarm.swarm.services.labels import has_external_replicas
+from proxmox_swarm.swarm.data import shared_data
+from proxmox_swarm.swarm.objects.labels import has_external_replicas
 from proxmox_swarm.toolchain import docker_cli
 
 

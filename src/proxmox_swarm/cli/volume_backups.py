@@ -19,8 +19,8 @@ from proxmox_swarm.cli.options import (
 from proxmox_swarm.cli.output.json_output import JsonOption, print_json
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
-from proxmox_swarm.swarm.backups.catalog import Backup
-from proxmox_swarm.swarm.services.move.request import START_TIMEOUT
+from proxmox_swarm.swarm.transfer.backups.catalog import Backup
+from proxmox_swarm.swarm.transfer.move.request import START_TIMEOUT
 
 _NAME = "A volume, the absolute path of a bind mount, or a Docker stack."
 
@@ -78,7 +78,7 @@ def restore_command(
     The data's services RESTART once the restored copy is complete. The present data is kept under another name.
     """
     from proxmox_swarm.operations.stacks import backups
-    from proxmox_swarm.swarm.backups.selection import Restore
+    from proxmox_swarm.swarm.transfer.backups.selection import Restore
 
     confirm = confirmation(stack, yes=yes)
     enter_stack(stack)

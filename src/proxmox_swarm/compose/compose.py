@@ -42,7 +42,7 @@ from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import network_spec
-from proxmox_swarm.swarm.services.labels import BY_HAND
+from proxmox_swarm.swarm.objects.labels import BY_HAND
 
 #: Networks that every engine has.
 BUILT_IN = frozenset({"host", "bridge", "none", "ingress"})

@@ -9,8 +9,8 @@ from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.translate.translation import Exposure, Folder
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import mounts
 
 
 def examine(stack: StackSpec, deployed: Mapping[str, ServiceSpec]) -> list[Finding]:

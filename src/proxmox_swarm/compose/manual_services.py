@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from proxmox_swarm.swarm.engine.api import Json
-from proxmox_swarm.swarm.services.labels import BY_HAND, STACK
+from proxmox_swarm.swarm.objects.labels import BY_HAND, STACK
 
 
 def keep_manual_specs(stack: str, services: Mapping[str, Json]) -> dict[str, Json]:

@@ -16,11 +16,11 @@ from pathlib import Path, PurePosixPath
 
 from proxmox_swarm.compose import project_folders
 from proxmox_swarm.compose.project_folders import TOO_LARGE, ProjectMount
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import mounts
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 
 #: The size in bytes at which the engine starts to reject a config (swarmkit manager/controlapi/config.go).
 MAX_SIZE = 1000 * 1024

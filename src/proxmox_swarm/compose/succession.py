@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 
 from proxmox_swarm.compose.capacity import DeclaredNode, conflicts
 from proxmox_swarm.compose.capacity.demand import demand_of
+from proxmox_swarm.swarm.data import shared_data
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.service_view import Port, ServiceSpec
 from proxmox_swarm.swarm.objects.network_spec import Fields
-from proxmox_swarm.swarm.services import shared_data
 
 
 @dataclass(frozen=True)

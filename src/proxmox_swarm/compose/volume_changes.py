@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 from functools import cached_property
 
 from proxmox_swarm.common.effects import Effect, Impact
+from proxmox_swarm.swarm.data import mounts, volume_names
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.home_choice import is_anywhere, lasting_data
+from proxmox_swarm.swarm.data.locations import Location
+from proxmox_swarm.swarm.data.mounts import Mount
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import mounts, volume_names
-from proxmox_swarm.swarm.objects.locations import Location
-from proxmox_swarm.swarm.objects.mounts import Mount
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import is_anywhere, lasting_data
-from proxmox_swarm.swarm.services.labels import EXTERNAL, REPLICAS
+from proxmox_swarm.swarm.objects.labels import EXTERNAL, REPLICAS
 
 
 @dataclass(frozen=True)

@@ -6,9 +6,9 @@ import copy
 from collections.abc import Mapping
 
 from proxmox_swarm.compose.document import Table
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.service_view import STACK, ServiceSpec
-from proxmox_swarm.swarm.objects import mounts
 
 
 def with_prefix(stack: str, prefix: str, services: Mapping[str, Json], written: Table) -> dict[str, Json]:

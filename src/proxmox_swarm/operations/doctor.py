@@ -27,15 +27,15 @@ from proxmox_swarm.state import State
 from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.state.marker import with_recorded
-from proxmox_swarm.swarm.backups.agents import REPORT_TIMEOUT, Agents
 from proxmox_swarm.swarm.cluster import quick_look
+from proxmox_swarm.swarm.data.locations import ask_each
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.objects.locations import ask_each
 from proxmox_swarm.swarm.services import image_check, images
 from proxmox_swarm.swarm.status import checkup
 from proxmox_swarm.swarm.status.collect import look
+from proxmox_swarm.swarm.transfer.backups.agents import REPORT_TIMEOUT, Agents
 
 
 def findings(stack: str, project: Path) -> Iterator[Finding]:

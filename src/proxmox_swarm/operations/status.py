@@ -16,7 +16,7 @@ from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings import Settings
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
-from proxmox_swarm.swarm.services import local_data, restart
+from proxmox_swarm.swarm.services import restart, restart_loss
 from proxmox_swarm.swarm.services.expected import compare
 from proxmox_swarm.swarm.status.collect import look
 from proxmox_swarm.swarm.status.report import Status
@@ -111,7 +111,9 @@ def _replace_tasks(inventory: Inventory, names: Sequence[str], say: Say) -> None
     """Restart the project's services that lack their secrets, unless that loses data. The status shows a failure."""
     own = [service.name for service in inventory.deployed.services if service.name in names]
     with suppress(OperationError):
-        for name, at_risk in local_data.prepare_restart(inventory.swarm, own, inventory.joined).items() if own else ():
+        for name, at_risk in (
+            restart_loss.prepare_restart(inventory.swarm, own, inventory.joined).items() if own else ()
+        ):
             if at_risk:
                 own.remove(name)
                 say(f"warning: {name} is not restarted, because it would lose the data in {at_risk[0]}")

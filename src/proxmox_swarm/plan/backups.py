@@ -9,9 +9,9 @@ from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.plan import pinned
 from proxmox_swarm.plan.model import Change, Impact, Plan
 from proxmox_swarm.state import State
-from proxmox_swarm.swarm.backups import catalog
-from proxmox_swarm.swarm.backups.agents import DEFAULT, REPORT_TIMEOUT, Agents
-from proxmox_swarm.swarm.backups.catalog import Backup
+from proxmox_swarm.swarm.transfer.backups import catalog
+from proxmox_swarm.swarm.transfer.backups.agents import DEFAULT, REPORT_TIMEOUT, Agents
+from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 
 
 def with_ages(plan: Plan, state: State) -> Plan:

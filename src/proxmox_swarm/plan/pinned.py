@@ -12,7 +12,8 @@ from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.services import interruption, placement
+from proxmox_swarm.swarm.objects import placement
+from proxmox_swarm.swarm.services import interruption
 
 #: The names of the services that can run only on each node.
 Pinned = Mapping[str, Sequence[str]]

@@ -9,7 +9,7 @@ from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.fields import HIDDEN, KNOWN_AFTER_UP, changed
 from proxmox_swarm.plan.model import Change, Field, Impact, Step
 from proxmox_swarm.state import Kind, State
-from proxmox_swarm.swarm.services.labels import has_external_replicas
+from proxmox_swarm.swarm.objects.labels import has_external_replicas
 
 OBJECT_KINDS: Mapping[str, str] = {Kind.SECRET: "secret", Kind.CONFIG: "config", Kind.NETWORK: "network"}
 #: Inputs that control how the provider reaches and manages a service. They are not part of the service's spec.

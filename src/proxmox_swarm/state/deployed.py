@@ -9,8 +9,8 @@ from typing import Any
 from proxmox_swarm.state.model import State
 from proxmox_swarm.state.resource import SIGNATURE
 from proxmox_swarm.state.urn import Kind
+from proxmox_swarm.swarm.objects.labels import has_external_replicas
 from proxmox_swarm.swarm.services.expected import ExpectedService
-from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.status.report import ExpectedNode
 
 

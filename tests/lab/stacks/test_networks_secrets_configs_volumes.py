@@ -201,7 +201,7 @@ def test_destroy_removes_all_objects_and_no_secret_appears_in_plaintext(objects:
 
 def test_different_volume_options_are_refused_and_a_volume_is_removed_from_its_node(objects: Objects) -> None:
     def run_volumes(verb: str, argument: object) -> str:
-        """Call swarm/objects/volumes.py for both nodes, and return the output."""
+        """Call swarm/data/volumes.py for both nodes, and return the output."""
         return objects.exec("python", "-c", VOLUMES, json.dumps(objects.targets), verb, json.dumps(argument)).stdout
 
     options = {"type": "tmpfs", "device": "tmpfs"}

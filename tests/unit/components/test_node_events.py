@@ -17,9 +17,9 @@ from proxmox_swarm.providers.base import live_swarm, provider_run
 from proxmox_swarm.providers.nodes import node_data
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
 from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.node_data import ALL_DISKS, Event, NodeData
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.data.node_loss import ALL_DISKS, Event, NodeData
 from tests.unit.components.test_preflight import WITH_DISK, WITHOUT_DISK, declared, state
 from tests.unit.swarm.fake.cluster import FakeCluster
 from tests.unit.swarm.fake.world import World

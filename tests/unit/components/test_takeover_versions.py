@@ -7,9 +7,9 @@ from proxmox_swarm.components.docker_stacks.data_plan import DataPlan
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.versioned_names import config_version
-from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
 

@@ -9,9 +9,9 @@ from proxmox_swarm.common import effects
 from proxmox_swarm.components.docker_stacks import volumes
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.state import State
+from proxmox_swarm.swarm.data import homes
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine.node_view import Node
-from proxmox_swarm.swarm.objects import homes
-from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.components.graph import run_main, stack_config
 from tests.unit.swarm.fake.world import World
 

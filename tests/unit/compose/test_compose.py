@@ -8,7 +8,7 @@ import pytest
 
 from proxmox_swarm.compose.compose import StackSpec, read_stack
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from tests import golden
 from tests.unit.compose.conftest import Project
 

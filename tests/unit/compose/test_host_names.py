@@ -8,9 +8,9 @@ from proxmox_swarm.compose.capacity.constraints import accept_host_names, explai
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, effects
 from proxmox_swarm.plan.pinned import in_state
 from proxmox_swarm.state import Kind
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services.data_survey import Survey
 from tests.unit.settings.test_existing_hosts import host, only_hosts
 from tests.unit.state.records import record, state_of
 

@@ -4,9 +4,9 @@ import pytest
 
 from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, effects
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.locations import Location
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects.locations import Location
-from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
 IDLE, RUNS = ({"mode": "replicated-job", "total_completions": count} for count in (0, 1))

@@ -25,7 +25,8 @@ from proxmox_swarm.compose.translate import dialect
 from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services import placement, service_spec
+from proxmox_swarm.swarm.objects import placement
+from proxmox_swarm.swarm.services import service_spec
 
 #: A thorough run: PROPERTY_SCALE=20 pytest tests/unit/compose/test_properties.py
 SCALE = int(os.environ.get("PROPERTY_SCALE", "1"))

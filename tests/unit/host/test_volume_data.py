@@ -15,7 +15,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandFailed, HostError
 from proxmox_swarm.host.remote import volume_data as remote
-from proxmox_swarm.swarm.objects.volume_data import SSH_DATA, DataPath
+from proxmox_swarm.swarm.transfer.volume_data import SSH_DATA, DataPath
 from tests import golden
 from tests.unit.host.ssh_server import Server
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from proxmox_swarm.swarm.objects import mounts
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.status import backups
 
 FOLDER = Path(__file__).parents[3] / "stacks/backup/agent"

@@ -27,7 +27,7 @@ from proxmox_swarm.cli.output.display import showing
 from proxmox_swarm.cli.output.json_output import JsonOption, unknown_on_error
 from proxmox_swarm.cli.stacks_add import add_command
 from proxmox_swarm.common import hints
-from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
+from proxmox_swarm.swarm.objects.labels import AUTO_UPDATE
 
 app = typer.Typer()
 NamesArgument = Annotated[
@@ -221,7 +221,7 @@ def move_command(
     """
     from proxmox_swarm.operations.context import enter_stack
     from proxmox_swarm.operations.stacks.move import move
-    from proxmox_swarm.swarm.services.move.request import Request
+    from proxmox_swarm.swarm.transfer.move.request import Request
 
     enter_stack(stack)
     move(Path.cwd(), Request(stack, volume, to, source, manual=True, replace=replace, remove_source=remove_source), say)

@@ -28,10 +28,10 @@ from proxmox_swarm.common.text import printable
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.stacks.volumes import VolumeList, list_volumes
 from proxmox_swarm.project.declaration import read_declaration
-from proxmox_swarm.swarm.backups import catalog
-from proxmox_swarm.swarm.objects import mounts
-from proxmox_swarm.swarm.objects.volume_usage import VolumeUse
-from proxmox_swarm.swarm.services.move.request import START_TIMEOUT, Mode, Request
+from proxmox_swarm.swarm.data import mounts
+from proxmox_swarm.swarm.data.volume_usage import VolumeUse
+from proxmox_swarm.swarm.transfer.backups import catalog
+from proxmox_swarm.swarm.transfer.move.request import START_TIMEOUT, Mode, Request
 
 _PROBLEMS = {
     "unreachable": "(the node is unreachable)",

@@ -18,7 +18,7 @@ from proxmox_swarm.compose.capacity.constraints import (
 )
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.engine.template_view import Resources
-from proxmox_swarm.swarm.services.labels import ACCEPT
+from proxmox_swarm.swarm.objects.labels import ACCEPT
 
 
 @dataclass(frozen=True)

@@ -15,8 +15,8 @@ from proxmox_swarm.compose.capacity.constraints import DeclaredNode, explain_no_
 from proxmox_swarm.compose.capacity.demand import Demand, demand_of, needs_of
 from proxmox_swarm.compose.capacity.refusals import refusals
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services.labels import ACCEPT
-from proxmox_swarm.swarm.services.placement import room
+from proxmox_swarm.swarm.objects.labels import ACCEPT
+from proxmox_swarm.swarm.objects.placement import room
 
 
 def objections(services: Mapping[str, ServiceSpec], nodes: Sequence[DeclaredNode]) -> list[Finding]:

@@ -15,9 +15,9 @@ from typing import Any
 
 from proxmox_swarm.compose.capacity import placeholders
 from proxmox_swarm.compose.capacity.constraints import NANO, explain_invalid, names
+from proxmox_swarm.swarm.data import mounts
+from proxmox_swarm.swarm.data.backup_labels import backup_objections
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import mounts
-from proxmox_swarm.swarm.services.labels import backup_objections
 
 _MAX_NAME_LENGTH = 63
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_-]*[A-Za-z0-9])?")

@@ -16,12 +16,12 @@ from proxmox_swarm.compose.capacity.constraints import (
 from proxmox_swarm.compose.capacity.demand import waits_for_a_node
 from proxmox_swarm.compose.capacity.start_first import starts_first, without_room
 from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.swarm.data import task_loss
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.home_choice import needing_home
 from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services import task_data
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import needing_home
-from proxmox_swarm.swarm.services.labels import ANYWHERE, VOLUMES
+from proxmox_swarm.swarm.objects.labels import ANYWHERE, VOLUMES
 
 _MIB = 1 << 20
 #: The size above which a Raft snapshot is sent in chunks (swarmkit manager/state/raft/transport/peer.go).
@@ -80,7 +80,7 @@ def _without_tasks(spec: ServiceSpec, nodes: Sequence[DeclaredNode]) -> Iterator
 
 def of_data(spec: ServiceSpec, shared: Collection[str] = ()) -> Iterator[Finding]:
     """Yield the warnings about a service's data that do not depend on the nodes."""
-    yield from (Finding.note(task_data.warning(mount)) for mount in task_data.per_task(spec, Survey()))
+    yield from (Finding.note(task_loss.warning(mount)) for mount in task_loss.per_task(spec, Survey()))
     written = [str(mount) for mount in needing_home(spec, shared) if not mount.read_only]
     if written and starts_first(spec) and not spec.is_job:
         yield Finding.note(
@@ -92,7 +92,7 @@ def of_data(spec: ServiceSpec, shared: Collection[str] = ()) -> Iterator[Finding
 def _replicas_on_local_data(spec: ServiceSpec, nodes: Sequence[DeclaredNode], shared: Collection[str]) -> Iterator[str]:
     """Warn about node-local data of several replicas: after a drain, a task starts without its data."""
     possible = schedulable_nodes(spec, nodes)
-    if len(possible) > 1 and (data := task_data.roaming(spec, shared)):
+    if len(possible) > 1 and (data := task_loss.roaming(spec, shared)):
         pins = [c for c in spec.constraints if c.equal and not c.key.attribute.startswith("node.platform.")]
         # An undecided constraint may pin the service.
         if all(is_known(pin, node) for pin in pins for node in possible):

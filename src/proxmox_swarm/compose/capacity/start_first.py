@@ -13,7 +13,7 @@ from proxmox_swarm.compose.capacity import conflicts
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, matching_nodes, schedulable_nodes
 from proxmox_swarm.compose.capacity.demand import demand_of, needs_of
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services.placement import room
+from proxmox_swarm.swarm.objects.placement import room
 
 
 def starts_first(spec: ServiceSpec, *, rollback: bool = False) -> bool:

@@ -10,8 +10,8 @@ from proxmox_swarm.compose.compose import IMAGE_LABEL, StackSpec
 from proxmox_swarm.compose.export.compose_file import key_of
 from proxmox_swarm.compose.export.running import Fields, Running
 from proxmox_swarm.swarm.objects import network_spec
+from proxmox_swarm.swarm.objects.labels import BY_HAND, STACK
 from proxmox_swarm.swarm.services.images import is_same_tag
-from proxmox_swarm.swarm.services.labels import BY_HAND, STACK
 from proxmox_swarm.swarm.services.service_spec import fields_of, is_same
 
 #: A new name is reported separately, the platforms come from the image, and manual restarts are not part of the file.

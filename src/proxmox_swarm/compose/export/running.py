@@ -14,8 +14,8 @@ from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.objects import network_spec
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services.drift import live_fields
-from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 #: A service's or a network's fields: see :mod:`service_spec` and :mod:`network_spec`.

@@ -15,7 +15,7 @@ from proxmox_swarm.compose.export.declared import Declared, Kind
 from proxmox_swarm.compose.export.running import Fields, stack_of
 from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.objects import network_spec
-from proxmox_swarm.swarm.services.labels import BY_HAND, STACK
+from proxmox_swarm.swarm.objects.labels import BY_HAND, STACK
 
 _NANO = 1_000_000_000
 #: The units of Go durations, in nanoseconds.

@@ -9,8 +9,8 @@ from pathlib import PurePosixPath
 
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.settings.errors import listed, named
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import mounts
 
 #: The capabilities that a container has by default (moby daemon/pkg/oci/caps/defaults.go).
 _CAPABILITIES = {

@@ -21,8 +21,8 @@ from proxmox_swarm.compose.translate import builds, data_folders, migrations, ne
 from proxmox_swarm.compose.translate.translation import Translation
 from proxmox_swarm.compose.translate.value_types import typed
 from proxmox_swarm.compose.unsupported_keys import DROPPED, IGNORED, MOVED, NEEDS_COMPOSE, REFUSED
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import mounts
 
 #: The label that carries the inline content of a secret or config through the CLI.
 CONTENT_LABEL = "proxmox-swarm.content"

@@ -3,7 +3,7 @@
 ``args``: the ``path`` of the data, the name of its ``volume`` ("" for a bind-mounted folder or file), and the operation
 ``do``, which is one of:
 
-- ``measure``. Result: the fields of ``Measurement`` in swarm/objects/volume_data.py.
+- ``measure``. Result: the fields of ``Measurement`` in swarm/transfer/volume_data.py.
 - ``receive``: extract the tar archive that follows the arguments on stdin into a staging directory. ``member`` is the
   name of the data in the archive.
 - ``place``: install the staged copy, if it has the ``expected`` digest. Without a staged copy, the data itself is

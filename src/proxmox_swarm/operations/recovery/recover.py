@@ -21,9 +21,9 @@ from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say
 from proxmox_swarm.settings.role_labels import CAN_BECOME_MANAGER, may_manage
 from proxmox_swarm.state.inventory import Inventory
+from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.objects import mounts
 from proxmox_swarm.swarm.recovery import backup, force_new_cluster
 from proxmox_swarm.swarm.recovery import restore as restoring
 from proxmox_swarm.swarm.recovery.backup_file import Contents, write_backup

@@ -11,12 +11,12 @@ from proxmox_swarm.operations.stacks.move import declared_specs, target_labels
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Confirm, Say, lock_stack
-from proxmox_swarm.swarm.backups import catalog, run
-from proxmox_swarm.swarm.backups import restore as procedure
-from proxmox_swarm.swarm.backups.agents import Agents
-from proxmox_swarm.swarm.backups.catalog import Backup
-from proxmox_swarm.swarm.backups.selection import Restore, keys_of
-from proxmox_swarm.swarm.services.move.request import Cluster
+from proxmox_swarm.swarm.transfer.backups import catalog, run
+from proxmox_swarm.swarm.transfer.backups import restore as procedure
+from proxmox_swarm.swarm.transfer.backups.agents import Agents
+from proxmox_swarm.swarm.transfer.backups.catalog import Backup
+from proxmox_swarm.swarm.transfer.backups.selection import Restore, keys_of
+from proxmox_swarm.swarm.transfer.move.request import Cluster
 
 
 def back_up(stack: str, project: Path, names: Sequence[str], say: Say, *, verify: bool) -> None:

@@ -28,8 +28,8 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind
 from proxmox_swarm.state.urn import pattern_of
-from proxmox_swarm.swarm.objects import volume_names
-from proxmox_swarm.swarm.services import local_data, own_volumes
+from proxmox_swarm.swarm.data import volume_names
+from proxmox_swarm.swarm.services import own_volumes, restart_loss
 from proxmox_swarm.swarm.services import restart as domain
 from proxmox_swarm.swarm.services.of_stack import services_of
 
@@ -97,7 +97,7 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
             say(f"{name}: not deployed; `{hints.command(stack, 'stacks', 'up', name)}` deploys it")
             continue
         restarted = [service.name for service in services if not service.is_job]
-        for losing, data in local_data.prepare_restart(nodes.swarm, restarted, list(nodes.targets.values())).items():
+        for losing, data in restart_loss.prepare_restart(nodes.swarm, restarted, list(nodes.targets.values())).items():
             for mount in data:
                 say(f"{losing} {'will' if mount.per_task else 'may'} restart WITHOUT the data in {mount}")
         for service in services:

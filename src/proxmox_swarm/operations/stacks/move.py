@@ -13,12 +13,12 @@ from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say, lock_stack
-from proxmox_swarm.swarm.backups import catalog
-from proxmox_swarm.swarm.backups.agents import REPORT_TIMEOUT, Agents
 from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.services.move import procedure, selection
-from proxmox_swarm.swarm.services.move.request import Cluster, Request
+from proxmox_swarm.swarm.transfer.backups import catalog
+from proxmox_swarm.swarm.transfer.backups.agents import REPORT_TIMEOUT, Agents
+from proxmox_swarm.swarm.transfer.move import procedure, selection
+from proxmox_swarm.swarm.transfer.move.request import Cluster, Request
 from proxmox_swarm.toolchain.errors import ToolchainError
 
 

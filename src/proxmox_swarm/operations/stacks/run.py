@@ -12,8 +12,8 @@ from proxmox_swarm.host.locate import login_address
 from proxmox_swarm.operations.nodes.connect import ssh_command
 from proxmox_swarm.operations.stacks import lookup
 from proxmox_swarm.project.declaration import Declaration
+from proxmox_swarm.swarm.objects.placement import is_schedulable
 from proxmox_swarm.swarm.services import one_off
-from proxmox_swarm.swarm.services.placement import is_schedulable
 
 
 def run(declared: Declaration, name: str, command: Sequence[str], *, write: bool) -> int:

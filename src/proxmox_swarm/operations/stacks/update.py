@@ -19,10 +19,10 @@ from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.errors import EngineError
+from proxmox_swarm.swarm.objects.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services import image_update as domain
-from proxmox_swarm.swarm.services import local_data
+from proxmox_swarm.swarm.services import restart_loss
 from proxmox_swarm.swarm.services.images import is_built
-from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled
 
@@ -78,7 +78,7 @@ def update(
             continue
         say(f"{service.name}: {image} {_digest(service.image)} → {_digest(new.image)}")
         if not dry_run:
-            for mount in local_data.prepare_restart(nodes.swarm, [service.name], [*nodes.targets.values()]).get(
+            for mount in restart_loss.prepare_restart(nodes.swarm, [service.name], [*nodes.targets.values()]).get(
                 service.name, ()
             ):
                 say(f"{service.name} {'will' if mount.per_task else 'may'} restart WITHOUT the data in {mount}")

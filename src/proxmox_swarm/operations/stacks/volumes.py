@@ -8,13 +8,13 @@ from typing import Literal
 
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.project.declaration import Declaration
-from proxmox_swarm.swarm.backups.agents import DEFAULT, REPORT_TIMEOUT, Agents
-from proxmox_swarm.swarm.backups.catalog import Backup
+from proxmox_swarm.swarm.data import homes, volume_names, volume_usage
+from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.data.volume_usage import VolumeUse
 from proxmox_swarm.swarm.engine.retry import READ_TIMEOUT, retry_until
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.objects import homes, volume_names, volume_usage
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.objects.volume_usage import VolumeUse
+from proxmox_swarm.swarm.transfer.backups.agents import DEFAULT, REPORT_TIMEOUT, Agents
+from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 
 #: The reason why the data of a home is not in the list.
 Problem = Literal["unreachable", "removed", "missing"]

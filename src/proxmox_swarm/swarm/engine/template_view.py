@@ -105,7 +105,7 @@ class TaskTemplate(View):
 
     @property
     def mount_entries(self) -> list[Json]:
-        """The mounts in the engine's format. :mod:`proxmox_swarm.swarm.objects.mounts` interprets them."""
+        """The mounts in the engine's format. :mod:`proxmox_swarm.swarm.data.mounts` interprets them."""
         return self._list("ContainerSpec", "Mounts")
 
     @property

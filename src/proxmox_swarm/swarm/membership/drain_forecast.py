@@ -6,15 +6,15 @@ from dataclasses import dataclass
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data.home_choice import is_anywhere
+from proxmox_swarm.swarm.data.mounts import Mount
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.objects.mounts import Mount
-from proxmox_swarm.swarm.services.home_choice import is_anywhere
-from proxmox_swarm.swarm.services.local_data import LocalData
-from proxmox_swarm.swarm.services.placement import is_schedulable
+from proxmox_swarm.swarm.objects.placement import is_schedulable
+from proxmox_swarm.swarm.services.restart_loss import LocalData
 
 
 @dataclass(frozen=True)

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.engine import nodes, offline_label
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import KEY_LABEL, Node
 from proxmox_swarm.swarm.membership import manual_drain
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services import built_images
 
 

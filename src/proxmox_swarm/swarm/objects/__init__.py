@@ -1,1 +1,1 @@
-"""The swarm objects that services use: overlay networks, secrets, configs and volumes."""
+"""The swarm objects that services use, and what services say about themselves: networks, secrets, labels, placement."""

@@ -11,6 +11,7 @@ from functools import partial
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host import images as on_host
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes, locations
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError
@@ -20,10 +21,9 @@ from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.objects import homes, locations
+from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import previous_version
 from proxmox_swarm.swarm.services.images import BUILT, is_built
-from proxmox_swarm.swarm.services.placement import may_run
 from proxmox_swarm.swarm.services.rollout.health import compute_statuses
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 

@@ -10,6 +10,8 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes, shared_data, volumes
+from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi
@@ -17,13 +19,11 @@ from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError, none_if_m
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.objects import homes, volumes
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.services import digests, homing, image_check, images, next_spec, shared_data
+from proxmox_swarm.swarm.objects.labels import BY_HAND, ONE_OFF, has_external_replicas, without_temporary
+from proxmox_swarm.swarm.objects.placement import may_run
+from proxmox_swarm.swarm.services import digests, homing, image_check, images, next_spec
 from proxmox_swarm.swarm.services.drift import Fields, Observed, Written, differences, live_fields, observe
 from proxmox_swarm.swarm.services.images import ResolvedImage
-from proxmox_swarm.swarm.services.labels import BY_HAND, ONE_OFF, has_external_replicas, without_temporary
-from proxmox_swarm.swarm.services.placement import may_run
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, compute_statuses, error_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled

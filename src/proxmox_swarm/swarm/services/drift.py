@@ -6,15 +6,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from proxmox_swarm.swarm.data.homes import Home, with_constraints
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.objects.homes import Home, with_constraints
+from proxmox_swarm.swarm.objects.labels import has_external_replicas
 from proxmox_swarm.swarm.services import homing
 from proxmox_swarm.swarm.services.images import is_same_tag
-from proxmox_swarm.swarm.services.labels import has_external_replicas
 from proxmox_swarm.swarm.services.rollout.converge import has_converged, missed_run, status_of
 from proxmox_swarm.swarm.services.rollout.failure import count_serving, progress_of
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus

@@ -16,8 +16,8 @@ from proxmox_swarm.swarm.engine.errors import DrainTimeout, OperationError, none
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.objects.labels import EXTRA_TASK, without_temporary
 from proxmox_swarm.swarm.services import interruption, previous_version
-from proxmox_swarm.swarm.services.labels import EXTRA_TASK, without_temporary
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.converge import CRASH_LOOP_FAILURES
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT

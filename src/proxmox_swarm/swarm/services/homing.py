@@ -6,6 +6,11 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes, mounts
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.home_choice import Choice, needing_home
+from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.data.mounts import Mount
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
@@ -13,13 +18,8 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import homes, mounts
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.objects.mounts import Mount
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import Choice, needing_home
-from proxmox_swarm.swarm.services.labels import STACK
-from proxmox_swarm.swarm.services.placement import may_run
+from proxmox_swarm.swarm.objects.labels import STACK
+from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 

@@ -21,8 +21,8 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_with_timeout
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.objects.placement import is_schedulable, wrong_architecture
 from proxmox_swarm.swarm.services import images
-from proxmox_swarm.swarm.services.placement import is_schedulable, wrong_architecture
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
 #: Seconds to find a manager. Short, because a preview may run where the swarm cannot be reached.

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from proxmox_swarm.swarm.data import mounts
+from proxmox_swarm.swarm.data.mounts import Place
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.objects import mounts
-from proxmox_swarm.swarm.objects.mounts import Place
-from proxmox_swarm.swarm.services.labels import without_temporary
-from proxmox_swarm.swarm.services.placement import is_schedulable, room
+from proxmox_swarm.swarm.objects.labels import without_temporary
+from proxmox_swarm.swarm.objects.placement import is_schedulable, room
 from proxmox_swarm.swarm.services.rollout import lifetime
 
 

@@ -7,8 +7,8 @@ from functools import partial
 
 from proxmox_swarm.swarm.engine.errors import none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.objects.labels import EXTRA_TASK, LOADS_DUMP, ONE_OFF
 from proxmox_swarm.swarm.services import extra_task, previous_version
-from proxmox_swarm.swarm.services.labels import EXTRA_TASK, LOADS_DUMP, ONE_OFF
 
 TIMEOUT = 5.0
 

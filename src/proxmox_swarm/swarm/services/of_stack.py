@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.services.labels import AUTO_UPDATE
+from proxmox_swarm.swarm.objects.labels import AUTO_UPDATE
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 

@@ -7,14 +7,14 @@ import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
+from proxmox_swarm.swarm.data.mounts import MountEntry, entries
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.objects.mounts import MountEntry, entries
+from proxmox_swarm.swarm.objects.labels import LIFETIME, ONE_OFF, ONE_SHOT
 from proxmox_swarm.swarm.services import deploy
-from proxmox_swarm.swarm.services.labels import LIFETIME, ONE_OFF, ONE_SHOT
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 

@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine import node_names
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.objects import homes
-from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, compare, with_history
 from proxmox_swarm.swarm.services.rollout import data_health, health
 from proxmox_swarm.swarm.services.rollout.crash_loop import with_crash_loops

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes, volume_names, volumes
 from proxmox_swarm.swarm.engine.errors import HostError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.objects import homes, volume_names, volumes
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 

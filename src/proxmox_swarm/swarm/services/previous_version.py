@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import none_if_missing
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.services.labels import EXTRA_TASK, STOPPED, without_temporary
+from proxmox_swarm.swarm.objects.labels import EXTRA_TASK, STOPPED, without_temporary
 
 _PREFIX = "proxmox-swarm.previous."
 

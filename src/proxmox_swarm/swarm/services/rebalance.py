@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data.home_choice import is_anywhere
 from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.errors import SwarmError
@@ -21,9 +22,9 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
-from proxmox_swarm.swarm.services import placement, restart
-from proxmox_swarm.swarm.services.home_choice import is_anywhere
-from proxmox_swarm.swarm.services.local_data import LocalData
+from proxmox_swarm.swarm.objects import placement
+from proxmox_swarm.swarm.services import restart
+from proxmox_swarm.swarm.services.restart_loss import LocalData
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.stuck_update import force_update

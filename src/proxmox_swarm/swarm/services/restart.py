@@ -11,7 +11,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.services.labels import accepted_tasks
+from proxmox_swarm.swarm.objects.labels import accepted_tasks
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.stuck_update import force_update

@@ -21,10 +21,10 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.objects.labels import accepted_tasks, has_external_replicas
 from proxmox_swarm.swarm.services import last_deployment, previous_version
 from proxmox_swarm.swarm.services.drift import live_fields
 from proxmox_swarm.swarm.services.images import is_built
-from proxmox_swarm.swarm.services.labels import accepted_tasks, has_external_replicas
 from proxmox_swarm.swarm.services.last_deployment import Change, Record
 from proxmox_swarm.swarm.services.rollout import health, lifetime, rollback
 from proxmox_swarm.swarm.services.rollout.converge import REPORT, has_converged

@@ -9,13 +9,13 @@ from typing import Any
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.plural import format_duration
 from proxmox_swarm.common.text import printable
-from proxmox_swarm.swarm.backups import agents
-from proxmox_swarm.swarm.objects import homes, volume_names
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.services.home_choice import is_anywhere, lasting_data
+from proxmox_swarm.swarm.data import homes, volume_names
+from proxmox_swarm.swarm.data.home_choice import is_anywhere, lasting_data
+from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.services.rollout.data_problem import Remedy
 from proxmox_swarm.swarm.status.probing import Round
 from proxmox_swarm.swarm.status.report import Problem
+from proxmox_swarm.swarm.transfer.backups import agents
 
 
 @dataclass(frozen=True)

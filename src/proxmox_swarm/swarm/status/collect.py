@@ -14,6 +14,8 @@ from proxmox_swarm.host.facts import HostFacts
 from proxmox_swarm.host.locate import locate
 from proxmox_swarm.host.presence import is_other_machine
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine import heartbeat, nodes
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.api import EngineApi
@@ -30,9 +32,7 @@ from proxmox_swarm.swarm.membership import addresses, manual_drain
 from proxmox_swarm.swarm.membership.enrolled import is_enrolled
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.verdict import compare, judge, taken_identity, with_stale_address
-from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.services import rebalance
-from proxmox_swarm.swarm.services.data_survey import Survey
 from proxmox_swarm.swarm.services.expected import ExpectedService, with_history
 from proxmox_swarm.swarm.services.rollout import data_health, health
 from proxmox_swarm.swarm.services.rollout.crash_loop import with_crash_loops

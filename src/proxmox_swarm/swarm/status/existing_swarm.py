@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.membership import manual_drain
-from proxmox_swarm.swarm.objects import homes
 
 READ_TIMEOUT = 30.0
 

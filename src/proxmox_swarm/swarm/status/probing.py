@@ -8,14 +8,14 @@ from dataclasses import dataclass
 
 from proxmox_swarm.host.probes import Endpoint, Probes, Results, TaskProbe, TaskResult
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import locations, mounts
+from proxmox_swarm.swarm.data.mounts import Place
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.service_view import Port, Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.objects import locations, mounts
-from proxmox_swarm.swarm.objects.mounts import Place
-from proxmox_swarm.swarm.services.labels import LIFETIME, ONE_SHOT
+from proxmox_swarm.swarm.objects.labels import LIFETIME, ONE_SHOT
 from proxmox_swarm.swarm.services.rollout import lifetime
 
 #: The seconds that a node has to answer, in addition to the time of its probes.

@@ -14,8 +14,8 @@ from proxmox_swarm.common.plural import counted, format_duration
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.facts import Disk
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.engine.node_view import Node
-from proxmox_swarm.swarm.objects import homes
 from proxmox_swarm.swarm.quorum.majority import Quorum, majority
 from proxmox_swarm.swarm.services.rollout.data_problem import Remedy
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus

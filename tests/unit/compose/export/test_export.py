@@ -15,7 +15,7 @@ from proxmox_swarm.compose.compose import IMAGE_LABEL, StackSpec, read_stack
 from proxmox_swarm.compose.export import compose_file, credentials, differences, service
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.swarm.objects import network_spec
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services.service_spec import fields_of
 
 ROOT = Path(__file__).parents[4]

@@ -16,8 +16,8 @@ from proxmox_swarm.compose.export import compose_file, differences
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services.drift import live_fields
-from proxmox_swarm.swarm.services.labels import STACK
 from tests import golden
 
 Create = Callable[[str], dict[str, Any]]

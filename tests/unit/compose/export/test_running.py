@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from proxmox_swarm.compose.export import running
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from tests.unit.swarm.fake.world import World
 
 

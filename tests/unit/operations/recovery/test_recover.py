@@ -16,9 +16,9 @@ from proxmox_swarm.common.errors import CommandError, HostError
 from proxmox_swarm.operations.recovery import backup as backup_command
 from proxmox_swarm.operations.recovery import recover as module
 from proxmox_swarm.operations.recovery.recover import Choices
+from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine import lock
 from proxmox_swarm.swarm.engine.errors import NoManager, RecoveryRefused, SwarmError
-from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.recovery import backup_file
 from proxmox_swarm.swarm.recovery.backup_file import read_backup
 from proxmox_swarm.swarm.services import homing

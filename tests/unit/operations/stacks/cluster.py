@@ -11,8 +11,8 @@ from proxmox_swarm.state.deployed import Deployed
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine import lock, managers
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services.expected import ExpectedService
-from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.rollout import watch
 from proxmox_swarm.swarm.status.report import ExpectedNode
 from tests.unit.swarm.fake.world import World

@@ -13,7 +13,7 @@ from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.compose.export.running import Running
 from proxmox_swarm.operations.stacks import import_service
 from proxmox_swarm.operations.stacks.import_service import Options
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from tests import golden
 
 STACK_LABELS = {STACK: "shop"}

@@ -176,7 +176,7 @@ def test_restart_follows_the_stack_order_and_skips_jobs(stack: FakeStack, monkey
 
     settings = stacks.current_settings(stack)
     nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
-    monkeypatch.setattr(stacks.local_data, "prepare_restart", lambda *_: {})
+    monkeypatch.setattr(stacks.restart_loss, "prepare_restart", lambda *_: {})
     monkeypatch.setattr(stacks, "read_inventory", lambda *_: nodes)
     monkeypatch.setattr(stacks, "services_of", lambda _swarm, name: services.get(name, []))
     monkeypatch.setattr(stacks.domain, "restart", restart)

@@ -12,7 +12,7 @@ from proxmox_swarm.cli import main
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import move as command
 from proxmox_swarm.state.inventory import Inventory
-from proxmox_swarm.swarm.services.move.request import Request
+from proxmox_swarm.swarm.transfer.move.request import Request
 from tests import golden
 from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
 

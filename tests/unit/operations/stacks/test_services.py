@@ -10,10 +10,10 @@ from proxmox_swarm.operations.stacks.logs import find_sources, parse_since
 from proxmox_swarm.operations.stacks.lookup import UnknownName
 from proxmox_swarm.operations.stacks.shell import exec_command, find_container
 from proxmox_swarm.operations.stacks.volumes import list_volumes
+from proxmox_swarm.swarm.data import homes
+from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import homes
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
 
 DATA = {"Image": "db", "Mounts": [{"Type": "volume", "Source": "shop_data", "Target": "/data"}]}

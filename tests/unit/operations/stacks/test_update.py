@@ -13,8 +13,8 @@ import pytest
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import update as command
 from proxmox_swarm.state import Kind, State
+from proxmox_swarm.swarm.data.mounts import Mount
 from proxmox_swarm.swarm.engine.errors import EngineError
-from proxmox_swarm.swarm.objects.mounts import Mount
 from proxmox_swarm.swarm.services.image_update import ResolvedImage
 from proxmox_swarm.swarm.services.of_stack import StackService
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -58,7 +58,7 @@ class Swarm:
         settings = SimpleNamespace(stack="prod", stacks=stacks, stacks_in_order=["storage", "shop"])
         nodes = SimpleNamespace(swarm=None, settings=settings, targets={})
         self.lost_mounts = {}
-        monkeypatch.setattr(command.local_data, "prepare_restart", lambda *_: self.lost_mounts)
+        monkeypatch.setattr(command.restart_loss, "prepare_restart", lambda *_: self.lost_mounts)
         monkeypatch.setattr(command, "read_inventory", lambda *_: nodes)
         monkeypatch.setattr(command, "open_stack", lambda *_: self)
         monkeypatch.setattr(command, "services_of", lambda _swarm, stack: self.services[stack])

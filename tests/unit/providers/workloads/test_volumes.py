@@ -3,8 +3,8 @@
 import pytest
 
 from proxmox_swarm.providers.workloads.volumes import VolumesProvider
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services import own_volumes
-from proxmox_swarm.swarm.services.labels import STACK
 from tests.unit.providers.workloads.test_service import SERVICE, service, swarm, world  # noqa: F401
 from tests.unit.swarm.fake.world import in_world
 

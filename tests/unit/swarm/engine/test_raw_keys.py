@@ -16,7 +16,7 @@ VIEWS = (
     "swarm/engine/*view*.py",
     "swarm/engine/client.py",
     "swarm/engine/local.py",
-    "swarm/objects/mounts.py",
+    "swarm/data/mounts.py",
     "compose/capacity/refusals.py",  # validates fields as they were written, without the defaults of a view
 )
 #: These modules build specs, from Compose files, from inputs or from other specs.

@@ -11,7 +11,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.swarm.engine.service_view import Service
-from proxmox_swarm.swarm.services.placement import is_schedulable
+from proxmox_swarm.swarm.objects.placement import is_schedulable
 
 if TYPE_CHECKING:
     from tests.unit.swarm.fake.world import FakeSwarm

@@ -10,8 +10,8 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services import deploy
-from proxmox_swarm.swarm.services.labels import STACK
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.service_spec import fields_of

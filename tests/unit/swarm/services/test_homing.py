@@ -5,14 +5,15 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.swarm.cluster import cluster_settings
+from proxmox_swarm.swarm.data import task_loss
+from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.membership import labels
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from proxmox_swarm.swarm.services import deploy, homing, task_data
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.placement import may_run
+from proxmox_swarm.swarm.objects.placement import may_run
+from proxmox_swarm.swarm.services import deploy, homing
 from proxmox_swarm.swarm.services.service_spec import spec_of
 
 
@@ -223,7 +224,7 @@ def test_replaced_tasks_lose_anonymous_volumes_and_used_image_volumes(cluster, w
     world["c"].volumes = {name: {"Driver": "local", "empty": target == "/unused"} for name, target in targets.items()}
     mounted = [{"Type": "volume", "Name": name, "Destination": target} for name, target in targets.items()]
     world["c"].containers = [{"Names": ["/db.1"], "Labels": {"com.docker.swarm.service.name": "db"}, "Mounts": mounted}]
-    lost = list(task_data.losses(ServiceSpec(spec_of(declared)), cluster.survey()))
+    lost = list(task_loss.losses(ServiceSpec(spec_of(declared)), cluster.survey()))
     assert [(effect.name, effect.impact.name) for effect in lost] == [("db:/m0", "DATA"), ("db:/var/lib/db", "DATA")]
 
 

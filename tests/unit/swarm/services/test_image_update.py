@@ -8,8 +8,8 @@ import pytest
 
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.objects.labels import AUTO_UPDATE, STACK
 from proxmox_swarm.swarm.services.image_update import look_up, roll_out
-from proxmox_swarm.swarm.services.labels import AUTO_UPDATE, STACK
 from proxmox_swarm.swarm.services.of_stack import StackService, services_of
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from tests import golden

@@ -6,7 +6,7 @@ import pytest
 
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services.overview import Failure, list_overviews
 from tests.unit.swarm.fake.world import FakeSwarm, World
 

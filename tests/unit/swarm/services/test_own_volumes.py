@@ -3,12 +3,12 @@
 import pytest
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.swarm.data import shared_data, volume_names
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import volume_names
-from proxmox_swarm.swarm.services import own_volumes, shared_data
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
+from proxmox_swarm.swarm.services import own_volumes
 from tests.unit.swarm.services.test_deploy import declared, deployer, swarm  # noqa: F401
 
 

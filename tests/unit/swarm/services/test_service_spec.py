@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from proxmox_swarm.providers.workarounds.wire_values import plain
-from proxmox_swarm.swarm.services.labels import STACK
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services.service_spec import fields_of, is_same, spec_of
 
 #: As ``docker stack deploy`` sends it (docker/cli 29.8), without the IDs of secrets and configs.

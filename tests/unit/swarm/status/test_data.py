@@ -9,15 +9,15 @@ import pytest
 from proxmox_swarm.cli.commands.status import as_data
 from proxmox_swarm.cli.output.next_step import next_step
 from proxmox_swarm.host.facts import Disk
+from proxmox_swarm.swarm.data import homes
+from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine import offline_label
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.membership import maintenance, manual_drain, removal
 from proxmox_swarm.swarm.membership.member import MemberSpec
-from proxmox_swarm.swarm.objects import homes
-from proxmox_swarm.swarm.objects.homes import Home
 from proxmox_swarm.swarm.recovery import rebuild
-from proxmox_swarm.swarm.services import local_data, rebalance, restart
+from proxmox_swarm.swarm.services import rebalance, restart, restart_loss
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from proxmox_swarm.swarm.status import collect
 from proxmox_swarm.swarm.status.report import Status
@@ -249,14 +249,16 @@ def test_a_service_of_an_earlier_release_gets_its_home_first(cluster: Cluster, e
     elif event == "rebuild":
         removal.remove(swarm, MemberSpec(target, "worker"), cluster.nodes["d"].id, drain_timeout=30)
     else:
-        assert local_data.prepare_restart(swarm, ["db"], cluster.hosts) == {"db": []}
+        assert restart_loss.prepare_restart(swarm, ["db"], cluster.hosts) == {"db": []}
     assert cluster.is_held()
 
 
 @pytest.mark.parametrize(("mount", "replicas"), [(ANONYMOUS, 1), (IMAGE, 1), (BIND, 2)])
 def test_a_restart_names_the_data_that_no_home_protects(cluster: Cluster, mount: Json, replicas: int) -> None:
     cluster.run(mount, "d", labels=STACK, replicas=replicas)
-    assert [lost.target for lost in local_data.prepare_restart(cluster.swarm, ["db"], cluster.hosts)["db"]] == ["/data"]
+    assert [lost.target for lost in restart_loss.prepare_restart(cluster.swarm, ["db"], cluster.hosts)["db"]] == [
+        "/data"
+    ]
 
 
 @LOCAL

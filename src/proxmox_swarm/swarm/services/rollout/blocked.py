@@ -10,7 +10,7 @@ from proxmox_swarm.swarm.engine.object_views import Network
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room
+from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run, room
 from proxmox_swarm.swarm.services.rollout import health
 
 #: The error of a node that got no IP address for itself in a network (moby daemon/cluster/executor/container/adapter.go).

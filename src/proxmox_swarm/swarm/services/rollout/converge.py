@@ -15,8 +15,8 @@ from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
-from proxmox_swarm.swarm.services.placement import is_schedulable, may_run
+from proxmox_swarm.swarm.objects.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
+from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services.rollout import blocked, failure, health, lifetime, rollback, stuck_update
 from proxmox_swarm.swarm.services.rollout.failure import Ending, Failure, ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus

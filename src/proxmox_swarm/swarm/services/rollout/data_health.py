@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from proxmox_swarm.swarm.data import homes, locations, mounts
+from proxmox_swarm.swarm.data.data_survey import Survey
+from proxmox_swarm.swarm.data.home_choice import needing_home
+from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.data.locations import Location
+from proxmox_swarm.swarm.data.mounts import Mount
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.objects import homes, locations, mounts
-from proxmox_swarm.swarm.objects.homes import Home
-from proxmox_swarm.swarm.objects.locations import Location
-from proxmox_swarm.swarm.objects.mounts import Mount
-from proxmox_swarm.swarm.services.data_survey import Survey
-from proxmox_swarm.swarm.services.home_choice import needing_home
-from proxmox_swarm.swarm.services.labels import BACKUP_AGENT
-from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room
+from proxmox_swarm.swarm.objects.labels import BACKUP_AGENT
+from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run, room
 from proxmox_swarm.swarm.services.rollout.data_problem import Cause, DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 

@@ -6,7 +6,7 @@ import shlex
 from dataclasses import dataclass
 from typing import Literal
 
-from proxmox_swarm.swarm.objects import mounts
+from proxmox_swarm.swarm.data import mounts
 
 Cause = Literal["down", "drained", "paused", "missing", "unlabeled", "ineligible", "moving", "away", "left-behind"]
 

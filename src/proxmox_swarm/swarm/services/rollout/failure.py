@@ -10,13 +10,13 @@ from typing import Literal
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.common.steps import OUTPUT
 from proxmox_swarm.common.text import printable
+from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.engine import node_names, nodes
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.task_view import NO_IMAGE, NOT_PULLED, Task
-from proxmox_swarm.swarm.objects import homes
-from proxmox_swarm.swarm.services.placement import BUILT_FOR, wrong_architecture
+from proxmox_swarm.swarm.objects.placement import BUILT_FOR, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import blocked, data_health, health
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus

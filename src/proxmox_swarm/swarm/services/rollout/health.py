@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.engine import node_names, offline_label
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import Mode, Service
 from proxmox_swarm.swarm.engine.task_view import Task, group_tasks
-from proxmox_swarm.swarm.services.placement import is_schedulable, may_run, room, wrong_architecture
+from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem, Remedy
 

@@ -10,7 +10,7 @@ from datetime import datetime
 
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.services.labels import EXTERNAL, LIFETIME, LONG_RUNNING, ONE_SHOT, REPLICAS
+from proxmox_swarm.swarm.objects.labels import EXTERNAL, LIFETIME, LONG_RUNNING, ONE_SHOT, REPLICAS
 
 #: A restart delay of at least this many seconds is treated as a schedule.
 SCHEDULE = 60.0

@@ -1,0 +1,1 @@
+"""Transfer data: move it between nodes, back it up and restore it."""
