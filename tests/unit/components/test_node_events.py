@@ -273,6 +273,26 @@ def test_the_provider_guards_a_rebuild_that_the_program_did_not_predict(cluster,
     assert not cluster.effects
 
 
+def test_permission_for_one_node_does_not_let_the_provider_rebuild_another(cluster, monkeypatch):
+    cluster.service("/srv/db")
+    monkeypatch.setenv(ALLOW_DATA_LOSS, f"{WITH_DISK} {WITHOUT_DISK}0")
+    with pytest.raises(OperationError, match="/srv/db"):
+        node_data.check_rebuild(cluster.state.hosts[WITHOUT_DISK].outputs)
+
+
+def test_the_provider_guards_volumes_unless_the_settings_allow_their_loss(cluster):
+    """With --target, the provider does not get the settings."""
+    cluster.service("files")
+    host, guards = cluster.state.hosts[WITHOUT_DISK].outputs, provider_run.current.declared.data_guards
+    with pytest.raises(OperationError, match="files"):
+        node_data.check_rebuild(host)
+    guards[WITHOUT_DISK] = node_data.guard_input(declared(guards=STRICT), examined=False)
+    with pytest.raises(OperationError, match="files"):
+        node_data.check_rebuild(host)
+    guards[WITHOUT_DISK] = node_data.guard_input(declared(), examined=False) or {}
+    node_data.check_rebuild(host)
+
+
 @pytest.mark.parametrize(
     ("change", "rename", "expected"),
     [
