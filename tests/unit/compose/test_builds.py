@@ -2,6 +2,7 @@
 
 import io
 import os
+import subprocess
 import tarfile
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from proxmox_swarm.compose.build import context
 from proxmox_swarm.compose.compose import Faults, images_of, read_declared
 from proxmox_swarm.settings.schema import Stack
+from tests import golden
 
 FILES = ["a.log", "Build/x", "build/x", "docs/a.md", "docs/keep.md", "src/b.log", "src/node_modules/m"]
 
@@ -113,3 +115,36 @@ def test_the_file_of_a_build_secret_is_not_part_of_the_context(project, app):
     stack = project.read("services: {web: {build: {context: app, secrets: [a]}}}\nsecrets: {a: {file: 'app/[token]'}}")
     (recipe,) = stack.builds.values()
     assert [entry.name for entry in recipe.context().entries] == [".dockerignore", "Dockerfile", "main.py"]
+
+
+@pytest.mark.parametrize(
+    ("modules", "path", "empty"),
+    [
+        ("stacks/shop/app", "vendor/lib", "stacks/shop/app/vendor/lib"),
+        (".", "stacks/shop/app/theme", "stacks/shop/app/theme"),
+        ("stacks/shop/app/outer", "inner", "stacks/shop/app/outer/inner"),
+    ],
+    ids=["of the app", "of the project", "nested"],
+)
+def test_a_submodule_that_is_not_checked_out_gets_a_warning(project, app, modules, path, empty):
+    def warnings():
+        return project.read("services: {web: {build: app}}").warnings
+
+    project.put(f"{modules}/.gitmodules", f'[submodule "x"]\n\tpath = {path}\n\turl = ../x\n')
+    app.with_name("uploads").mkdir()
+    (project.folder / empty).mkdir(parents=True)
+    golden.check(warnings(), path, without=["uploads"])
+    project.put(f"{empty}/file", "x")
+    assert not warnings()
+
+
+def test_the_advised_command_checks_a_submodule_out(project, app, monkeypatch):
+    settings = {"protocol.file.allow": "always", "user.name": "a", "user.email": "a@example.org"}
+    monkeypatch.setenv("GIT_CONFIG_PARAMETERS", " ".join(f"'{key}={value}'" for key, value in settings.items()))
+    library = project.put("library/file", "x").parent
+    subprocess.run("git init -q && git add . && git commit -qm a", shell=True, cwd=library, check=True)
+    script = f"git init -q && git submodule -q add {library} lib && git commit -qm a && git submodule -q deinit lib"
+    subprocess.run(script, shell=True, cwd=app.parent, check=True)
+    (warning,) = project.read("services: {web: {build: app}}").warnings
+    subprocess.run(warning.split("`")[1], shell=True, check=True)
+    assert (app.parent / "lib/file").is_file()

@@ -56,6 +56,12 @@ class Context:
                     total.update(hashlib.file_digest(file, "sha256").digest())
         return total.hexdigest()
 
+    def empty_folders(self) -> list[Path]:
+        """Return the folders that have nothing in them on the disk, which may include the context itself."""
+        parents = {posixpath.dirname(entry.name) for entry in self.entries}
+        names = {"", *(entry.name for entry in self.entries if entry.isdir())} - parents
+        return [self._folder / name for name in sorted(names) if not any((self._folder / name).iterdir())]
+
     def archive(self) -> bytes:
         """Return the files as a compressed tar archive."""
         packed = io.BytesIO()

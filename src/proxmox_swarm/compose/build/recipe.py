@@ -37,8 +37,8 @@ class Recipe:
         """List the files. Raises InvalidContext, OSError."""
         return Context(Path(self.folder), self.ignore)
 
-    def image(self, stack: str) -> str:
+    def image(self, stack: str, context: Context | None = None) -> str:
         """Return the image's name. As in Docker's cache, a secret's value is no input. Raises InvalidContext, OSError."""
         secrets = sorted({*self.secrets, *self.external_secrets})
-        inputs = [self.context().digest(), self.dockerfile, list(self.options), self.platform, secrets]
+        inputs = [(context or self.context()).digest(), self.dockerfile, list(self.options), self.platform, secrets]
         return f"{BUILT}{stack.lower()}:{hashlib.sha256(json.dumps(inputs).encode()).hexdigest()[:16]}"

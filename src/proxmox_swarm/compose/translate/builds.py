@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.compose import document
+from proxmox_swarm.compose.build import submodules
 from proxmox_swarm.compose.build.context import InvalidContext
 from proxmox_swarm.compose.build.recipe import Recipe
 from proxmox_swarm.compose.document import Invalid, Node, Refused, Scalar, Table, is_null, is_text, listed, scalars
@@ -68,8 +70,13 @@ def _image(build: Node, service: Table, tree: Table, work: Translation) -> str:
         if any(map(work.report.hides, (recipe.dockerfile if build.text("dockerfile_inline") else "", *recipe.options))):
             hint = f"Use build.secrets; see {manual.page('deploy#build-secrets')}."
             raise Refused(build.place, "build uses a secret variable, which would be readable in the image", hint)
-        known = (image for image, other in work.builds.items() if other == recipe)
-        image = next(known, "") or recipe.image(work.report.stack)
+        if not (image := next((image for image, other in work.builds.items() if other == recipe), "")):
+            image = recipe.image(work.report.stack, context := recipe.context())
+            for repository, path in submodules.missing(context.empty_folders()):
+                command = f"git -C {shlex.quote(str(repository))} submodule update --init --recursive"
+                work.report.warn(
+                    build.place, f"the submodule {path} is not checked out, and is built empty. Run `{command}`"
+                )
     except OSError as error:
         hint = "The context must be a local folder with a Dockerfile. Exclude unreadable files in its .dockerignore."
         raise Refused(build.place, f"cannot read {error.filename}: {error.strerror}", hint) from None
