@@ -60,8 +60,8 @@ class Progress:
     _advised: list[str] = field(default_factory=list)
     _done: dict[str, dict[str, str]] = field(default_factory=dict)
     _phase_start: float = 0.0
-    #: the outcome of each deployed service, by service name
-    _outcomes: dict[str, str] = field(default_factory=dict)
+    #: the outcome of each changed service, by the names of its Docker stack and of the service
+    _outcomes: dict[str, dict[str, str]] = field(default_factory=dict)
     #: the start and end times of the steps that change a resource, by its type and name
     _times: dict[tuple[str, str], list[float]] = field(default_factory=dict)
     #: the sentences of the effects that are printed from their records
@@ -127,18 +127,17 @@ class Progress:
             old, new = map(_deployment, _old_and_new(metadata))
             if operation == "update" and new is not None and new == old:
                 return  # the step deployed nothing, so the recorded outcome is that of an earlier run
-            self._outcomes[name] = (new or {}).get("outcome") or "applied"
+            if operation not in QUIET:
+                self._outcomes.setdefault(resource.parent.name, {})[name] = (new or {}).get("outcome") or "applied"
         self._done.setdefault(kind, {})[name] = operation
         while self._waiting and self._report_next_group():
             self._waiting.pop(0)
 
     def _report_stack(self, stack: str) -> None:
         """Print the line for a Docker stack. Its outputs arrive when all its services have converged."""
-        done = self._done.get(Kind.SERVICE, {})
-        services = {name: done.pop(name) for name in list(done) if name.startswith(f"{stack}_")}
         touched: dict[str, list[str]] = {}
-        for name in sorted(name for name, operation in services.items() if operation not in QUIET):
-            touched.setdefault(self._outcomes[name], []).append(name.removeprefix(f"{stack}_"))
+        for name, outcome in sorted(self._outcomes.pop(stack, {}).items()):
+            touched.setdefault(outcome, []).append(name.removeprefix(f"{stack}_"))
         if touched:
             text = "; ".join(f"{', '.join(names)} {outcome}" for outcome, names in touched.items())
             self._say(progress_line("stack", f"{stack}: {text}", time.monotonic() - self._phase_start))

@@ -118,8 +118,8 @@ class DeployScope:
     def narrow(self, settings: Settings) -> Settings:
         """Return the settings without the other Docker stacks and their objects."""
         stacks = {name: settings.with_variables(self.variables).stacks[name] for name in self.stacks}
-        others = tuple(f"{name}_" for name in settings.stacks.keys() - stacks.keys())
-        exceptions = [one for one in settings.policy.exceptions if not (one.service or "").startswith(others)]
+        services = {urn.name for urn in map(Urn, self.targets) if urn.type == Kind.SERVICE}
+        exceptions = [one for one in settings.policy.exceptions if not one.service or one.service in services]
         return replace(
             settings,
             policy=settings.policy.model_copy(update={"exceptions": exceptions}),

@@ -58,6 +58,14 @@ def done(operation: str, kind: str, name: str) -> str:
     return json.dumps({"sequence": 9, "timestamp": 1795256250, "resOutputsEvent": {"metadata": metadata}})
 
 
+def deployed(operation: str, stack: str, service: str, **state: Any) -> str:
+    """The event of a service. Its states name its parent (pulumi sdk/go/common/apitype/events.go)."""
+    event = json.loads(done(operation, "Service", f"{stack}_{service}"))
+    state["parent"] = json.loads(done("same", "swarm:index:Stack", stack))["resOutputsEvent"]["metadata"]["urn"]
+    event["resOutputsEvent"]["metadata"] |= {"old": None if operation == "create" else state, "new": state}
+    return json.dumps(event)
+
+
 def replaced(kind: str, name: str) -> list[str]:
     """The steps of a delete-before-replace, in the order that the CLI emits them."""
     return [done(operation, kind, name) for operation in ("delete-replaced", "replace", "create-replacement")]
@@ -242,13 +250,19 @@ def test_progress_lines_are_aligned() -> None:
 
 def test_a_stack_is_reported_when_all_its_services_are_deployed(settings: Settings) -> None:
     messages = Watcher(settings).feed(
-        done("create", "Service", "shop_web"),
-        done("create", "Service", "shop_db"),
-        done("same", "Service", "other_web"),
+        deployed("create", "shop", "web"),
+        deployed("create", "shop", "db"),
+        deployed("same", "other", "web"),
         done("create", "swarm:index:Stack", "shop"),
         done("same", "swarm:index:Stack", "other"),
     )
     golden.check(messages, "shop", "db, web")
+
+
+def test_a_service_is_reported_with_its_own_stack_whatever_its_prefix(watcher):
+    watcher.feed(deployed("create", "shop_admin", "web"), deployed("create", "shop", "admin_log"))
+    golden.check(watcher.feed(done("create", "swarm:index:Stack", "shop")), "admin_log", without=["admin_web"])
+    golden.check(watcher.feed(done("create", "swarm:index:Stack", "shop_admin")), "web", without=["log"])
 
 
 def test_a_service_error_is_reported_without_the_pulumi_wrapping(settings: Settings) -> None:
@@ -287,9 +301,8 @@ def test_log_lines_and_warnings_of_a_service_are_shown(settings, text):
 
 
 def test_a_finished_job_is_reported_as_completed(settings):
-    job = json.loads(done("create", "Service", "shop_migrate"))
-    job["resOutputsEvent"]["metadata"]["new"] = {"outputs": {"written": {"deployed": {"outcome": "completed"}}}}
-    events = json.dumps(job), done("create", "Service", "shop_web"), done("create", "swarm:index:Stack", "shop")
+    job = deployed("create", "shop", "migrate", outputs={"written": {"deployed": {"outcome": "completed"}}})
+    events = job, deployed("create", "shop", "web"), done("create", "swarm:index:Stack", "shop")
     golden.check(Watcher(settings).feed(*events), "migrate completed", "web applied")
 
 
@@ -329,7 +342,7 @@ def test_a_loss_of_data_is_printed_once(watcher, severity, prefix):
 
 
 def test_an_update_that_deploys_nothing_does_not_repeat_the_last_outcome(watcher):
-    event = json.loads(done("update", "Service", "shop_db"))
-    service = {"outputs": {"written": {"deployed": {"at": "yesterday", "outcome": "running"}}}}
-    event["resOutputsEvent"]["metadata"] |= {"old": service, "new": service}
-    assert watcher.feed(json.dumps(event), done("same", "swarm:index:Stack", "shop")) == []
+    event = deployed(
+        "update", "shop", "db", outputs={"written": {"deployed": {"at": "yesterday", "outcome": "running"}}}
+    )
+    assert watcher.feed(event, done("same", "swarm:index:Stack", "shop")) == []

@@ -45,8 +45,7 @@ def is_created_from(declared: str, owner: str, volume: Volume, node: str) -> boo
     name = volume.name
     if not is_template(declared):
         return name == declared
-    label = volume.labels.get(STACK)
-    is_owned = bool(owner) and (label == owner or (label is None and name.startswith(f"{owner}_")))
+    is_owned = bool(owner) and volume.labels.get(STACK) == owner
     values = {**_VALUES, ".Node.Hostname": re.escape(node)}
     return is_owned and _pattern(declared, values, _NOTHING).fullmatch(name) is not None
 

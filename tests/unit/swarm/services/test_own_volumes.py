@@ -25,8 +25,10 @@ def test_volumes_of_a_template_are_removed_and_no_others(world, deployer):  # no
         "cache-{{.Task.Slot}}", "lemp_{{ .Node.Hostname }}-logs", "{{.Service.Name}}", '{{index .Service.Labels "x"}}'
     )
     deployer(declared(Name="other", ContainerSpec={"Mounts": mounts("cache-{{.Task.Slot}}0", "cache-7")}))
-    gone = {"cache-1": "lemp", "cache-2": "lemp", "lemp_d-logs": None, "lemp_web": "lemp"}
+    gone = {"cache-1": "lemp", "cache-2": "lemp", "lemp_d-logs": "lemp", "lemp_web": "lemp"}
     others = {"cache-3": "shop", "cache-4": None, "cache-x": "lemp", "lemp_e-logs": "lemp", "shop_web": None}
+    others |= {"lemp_db_1": None, "lemp_db_2": "lemp_db"}  # A prefix does not show whose volume it is.
+    own += mounts("lemp_db_{{.Task.Slot}}")
     used = {"cache-20": "lemp", "cache-7": "lemp"}
     world["d"].volumes = {
         name: {"Driver": "local", "Options": None, "Labels": {STACK: stack} if stack else None}
