@@ -154,7 +154,9 @@ class Stack(pulumi.ComponentResource):
             raise pulumi.RunError("\n".join(map(str, objections)))
 
         declared = replace(spec, name=name, configs={c: data for c, data in contents.items() if c not in pending})
-        self._homes = None if shared else own_stack.plan(declared, services, args.swarm, {*args.secrets, *pending})
+        names = own_stack.claim_names(declared, services, _networks(name, args), args.swarm)
+        secrets = {*args.secrets, *pending}
+        self._homes = None if shared else own_stack.plan(declared, services, args.swarm, secrets, names)
         self._volumes = volumes or self._own_volumes()
         self._swarm = self._with_external({**own, "secrets": {*spec.secrets, *args.secrets}})
         self._networks = {network: self._network(network, body) for network, body in networks.items()}

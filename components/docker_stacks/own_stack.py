@@ -6,8 +6,10 @@ import asyncio
 import os
 from collections.abc import Collection, Mapping
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import pulumi
+import pulumi.runtime
 
 from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.components.base import recorded
@@ -18,6 +20,7 @@ from proxmox_swarm.components.swarm_ref import SwarmRef
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes
 from proxmox_swarm.compose.capacity.risks import of_data
 from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.compose.full_names import Derived, with_other_projects
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.base import live_swarm
@@ -29,9 +32,30 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import service_spec
 
+#: The names of each program's stacks, by swarm.
+_programs: WeakKeyDictionary[pulumi.Resource, dict[object, list[Derived]]] = WeakKeyDictionary()
+
+
+def claim_names(
+    stack: StackSpec, services: Mapping[str, Mapping[str, Any]], networks: Collection[str], swarm: SwarmRef
+) -> Derived:
+    """Return the full names of a stack. Raises pulumi.RunError if an earlier stack of the program derives one too."""
+    in_python = [_known_spec(fields) for name, fields in services.items() if name not in stack.services]
+    derived = Derived.of(stack, in_python, network=networks)
+    if root := pulumi.runtime.get_root_resource():
+        earlier = _programs.setdefault(root, {}).setdefault(swarm.cluster_id, [])
+        refusals = [refusal.masked(stack.without_hidden) for refusal in derived.collisions(earlier)]
+        enforce(refusals, refuse=RunOptions.of(os.environ).rules_refuse)
+        earlier.append(derived)
+    return derived
+
 
 def plan(
-    stack: StackSpec, services: Mapping[str, Mapping[str, Any]], swarm: SwarmRef, secrets: Collection[str]
+    stack: StackSpec,
+    services: Mapping[str, Mapping[str, Any]],
+    swarm: SwarmRef,
+    secrets: Collection[str],
+    names: Derived,
 ) -> pulumi.Output[Proposals]:
     """Announce the effects on the stack's data, and return the proposed homes. The output fails if the run is refused."""
     specs = [_known_spec(fields) for fields in services.values()]
@@ -48,6 +72,10 @@ def plan(
         found = DataPlan(before, after, deployed, [stack], {*secrets, *swarm.secrets})
         if found.is_routine or (live := await asyncio.to_thread(live_swarm.survey, *access)) is None:
             return {}
+        refuse = RunOptions.of(os.environ).rules_refuse
+        own = [recorded_spec(service.outputs) for service in deployed.values()]
+        taken = with_other_projects(names, own, live.services.values(), {spec.stack for spec in own})
+        enforce((refusal.masked(stack.without_hidden) for refusal in taken), refuse=refuse)
         nodes = {node.name: node.as_listed() for node in swarm.declared} or live.nodes
         allowed = {
             spec.name: allowed_nodes(spec, swarm.declared, live.nodes)
@@ -56,7 +84,7 @@ def plan(
             for spec in specs
         }
         await asyncio.to_thread(found.make, live, nodes, allowed)
-        found.report(stack.without_hidden, refuse=RunOptions.of(os.environ).rules_refuse)
+        found.report(stack.without_hidden, refuse=refuse)
         return found.proposals
 
     access = pulumi.Output.all(swarm.managers, swarm.nodes, swarm.cluster_id)

@@ -17,6 +17,7 @@ from proxmox_swarm.components.docker_stacks.data_plan import DataPlan, Proposals
 from proxmox_swarm.components.docker_stacks.planned import Planned
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.components.swarm_ref import SwarmRef
+from proxmox_swarm.compose import full_names
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.compose.capacity.constraints import allowed_nodes, likely_nodes
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes, removed_stacks
@@ -58,8 +59,8 @@ class StackChange:
         after = replace(after, deleted=state.vms.keys() - settings.nodes.keys())
         return StackChange(replace(before, shared=after.shared), after, state.volumes, planned)
 
-    def check(self, settings: Settings, state: State, run: RunOptions) -> Proposals:
-        """Announce what happens to data, and return the proposed homes.
+    def check(self, settings: Settings, state: State, run: RunOptions, other_stacks: Collection[str] = ()) -> Proposals:
+        """Announce what happens to data, and return the proposed homes. ``other_stacks`` are those that `deploy` omits.
 
         Raises RunError for a change that would separate a service from its data.
         """
@@ -69,6 +70,8 @@ class StackChange:
         if plan.is_routine:
             return {}
         live, nodes = _survey(settings, state, run.excluded), self.planned.nodes_as_read
+        if live:
+            enforce(self._taken_names(live, other_stacks), refuse=run.rules_refuse)
         plan.make(
             live,
             {node.name: node.as_listed() for node in nodes},
@@ -81,6 +84,13 @@ class StackChange:
         )
         plan.report(self._without_secrets, refuse=run.rules_refuse)
         return plan.proposals
+
+    def _taken_names(self, live: Survey, other_stacks: Collection[str]) -> Iterator[Finding]:
+        declared = {*self.before.stacks, *self.after.stacks, *other_stacks}
+        deployed, running = self.before.services.values(), live.services.values()
+        for stack in self.planned.specs.values():
+            found = full_names.with_other_projects(full_names.Derived.of(stack), deployed, running, declared)
+            yield from (refusal.masked(stack.without_hidden) for refusal in found)
 
     def _without_secrets(self, text: str) -> str:
         return reduce(lambda rest, spec: spec.without_hidden(rest), self.planned.specs.values(), text)

@@ -66,7 +66,7 @@ class Deployment:
         self._handover = handover.find(settings, planned, state, None)
         enforce(stages.of_workloads(stages.Change(settings, state, run, "", planned, self._handover)))
         self._volumes = StackChange.of(settings, planned, state, None)
-        self._homes = self._volumes.check(settings, state, run)
+        self._homes = self._volumes.check(settings, state, run, self._all_settings.stacks)
 
     def _is_examined(self, resource: Resource) -> bool:
         if resource.urn.within(Kind.WORKLOADS):

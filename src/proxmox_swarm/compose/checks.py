@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.compose import capacity, policy
+from proxmox_swarm.compose import capacity, full_names, policy
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, accept_host_names
 from proxmox_swarm.compose.compose import StackSpec, services_of
 from proxmox_swarm.settings.model import Settings
@@ -16,14 +16,15 @@ from proxmox_swarm.swarm.objects import network_spec
 def examine(
     settings: Settings, specs: Mapping[str, StackSpec], nodes: Sequence[DeclaredNode], *, enforce_policy: bool = True
 ) -> list[Finding]:
-    """Return the refusals, or the warnings if nothing is refused. Without ``enforce_policy``, the policy only warns.
+    """Return the refusals, or the warnings if nothing is refused. Without ``enforce_policy``, rules only warn.
 
     The specs are first changed in place by :func:`accept_host_names`.
     """
     for spec in specs.values():
         for body in spec.services.values():
             accept_host_names(body, nodes)
-    verdicts = [verdict.blocking_if(enforce_policy) for verdict in policy.judge(settings, specs)]
+    rules = [*full_names.among(specs.values()), *policy.judge(settings, specs)]
+    verdicts = [verdict.blocking_if(enforce_policy) for verdict in rules]
     verdicts += [found for spec in specs.values() for found in missing_build_secrets(spec, settings.secrets)]
     refusals = [*capacity.objections(services_of(specs.values()), nodes), *(one for one in verdicts if one.blocks)]
     if refusals := refusals or list(_unsupported_encryption(settings, specs)):

@@ -48,7 +48,7 @@ def lock_stack(stack: Stack, say: Say, *, create: bool = False, cancelled: bool 
     Raises CommandError.
     """
     folder = run_folder(stack)
-    with _local_lock(folder, stack), _unlocked_when_terminated(stack):
+    with local_lock(folder, stack), _unlocked_when_terminated(stack):
         record = folder / "session"
         sessions.end_session(record)
         temp_folder.remove(record)
@@ -135,7 +135,7 @@ def say_excluded(excluded: Exclusions, say: Say) -> None:
 
 
 @contextmanager
-def _local_lock(folder: Path, stack: Stack) -> Iterator[None]:
+def local_lock(folder: Path, stack: Stack) -> Iterator[None]:
     """Allow one run at a time on this machine. A second run would kill the first run's processes as leftovers."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     with (folder / "up.lock").open("a") as lock:

@@ -21,9 +21,9 @@ from tests.unit.runner.fake_pulumi import FakePulumi
 HOLD = """
 import sys, time
 from pathlib import Path
-from proxmox_swarm.runner.run import _local_lock
+from proxmox_swarm.runner.run import local_lock
 from proxmox_swarm.runner.stack import Stack
-with _local_lock(Path(sys.argv[1]), Stack("prod", Path(), {})):
+with local_lock(Path(sys.argv[1]), Stack("prod", Path(), {})):
     print("alone", flush=True)
     time.sleep(60)
 """
@@ -68,7 +68,7 @@ def test_a_concurrent_run_is_refused(pulumi: FakePulumi, monkeypatch: pytest.Mon
         finally:
             holder.kill()
     began = time.monotonic()
-    with run._local_lock(folder, pulumi.stack):
+    with run.local_lock(folder, pulumi.stack):
         assert time.monotonic() - began < 5, "an offline node causes no delay"
     assert folder.stat().st_mode & 0o777 == 0o700
 

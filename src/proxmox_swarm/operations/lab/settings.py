@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.lab import Lab
 from proxmox_swarm.lab.credentials import ensure_passphrase
+from proxmox_swarm.runner.run import local_lock
 from proxmox_swarm.runner.stack import Stack
 
 
@@ -38,3 +40,8 @@ def stack_file(project: Path) -> Path:
         return Lab().stack_file(project) or project / f"Pulumi.{hints.LAB}.yaml"
     except PermissionError:
         raise CommandError(f"the lab in {Lab().paths.root} belongs to root: use sudo") from None
+
+
+def while_idle(project: Path) -> AbstractContextManager[None]:
+    """Keep other runs of the lab's stack out, without entering the lab. Raises CommandError if one is in progress."""
+    return local_lock(Lab().paths.root / "run", Stack(hints.LAB, project, {}))

@@ -10,7 +10,9 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.compose.compose import StackSpec
+from proxmox_swarm.common.finding import refusals_in
+from proxmox_swarm.compose import full_names
+from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.operations.context import prepare_run
 from proxmox_swarm.operations.plan import plan_of_preview
 from proxmox_swarm.operations.stacks.selection import select_stacks
@@ -26,6 +28,7 @@ from proxmox_swarm.runner.stack_settings import file_errors, project_name, read_
 from proxmox_swarm.settings import Settings, edit, stackfile
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.resource import Json
+from proxmox_swarm.toolchain import docker_cli
 
 
 class _DryRun(Exception):
@@ -37,7 +40,7 @@ def deploy(
 ) -> Plan | None:
     """Deploy a Docker stack, and the stacks in its ``after`` that are down. Raises CommandError.
 
-    ``env`` is saved before the deployment starts, because a failed one may have applied part of it.
+    ``env`` is saved under the lock before the deployment starts, because a failed one may have applied part of it.
     Returns the plan, if one was shown.
     """
     use_environment(stack, os.environ)  # `include` may use its variables
@@ -72,11 +75,16 @@ def deploy(
         _save(file, name, env, say)
 
     own = read([name])
-    if not (shows_plan := dry_run or confirm is not None):
-        _save(file, name, env, say)  # The lab's file is read-only once this process has entered the lab.
+    _check_names(project, settings, own)
+    shows_plan, unsaved = dry_run or confirm is not None, env
     if stack == hints.LAB and not hints.in_lab():
         from proxmox_swarm.operations.lab.images import fill_running_registry
+        from proxmox_swarm.operations.lab.settings import while_idle
 
+        if env and not shows_plan:  # The lab's file is read-only once this process has entered the lab.
+            with while_idle(project):
+                _save(file, name, env, say)
+            unsaved = {}
         fill_running_registry(own.values(), say)
     with lock_stack(prepare_run(stack, say), say) as run, suppress(_DryRun):
         if run is None:
@@ -85,8 +93,25 @@ def deploy(
         names = select_stacks([name], settings, {n: {*s.after} - deployed.keys() for n, s in settings.stacks.items()})
         if others := [other for other in names if other != name]:
             say(f"including {', '.join(others)}: required by {name}, and not deployed")
-        run_deploy(run, settings, read(others) | own, {name: env}, review if shows_plan else None)
+        _check_names(project, settings, required := read(others))
+        if not shows_plan:
+            _save(file, name, unsaved, say)
+        run_deploy(run, settings, required | own, {name: env}, review if shows_plan else None)
     return plan
+
+
+def _check_names(project: Path, settings: Settings, specs: Mapping[str, StackSpec]) -> None:
+    """Compare the full names with those of the other declared stacks, which the program of `deploy` does not read."""
+    near = {other for name in specs for other in full_names.may_collide(name, settings.stacks)} - specs.keys()
+    if not near:
+        return
+    others: Mapping[str, StackSpec]
+    try:
+        others = read_declared({name: settings.stacks[name] for name in sorted(near)}, project, docker_cli.program())
+    except Faults as error:
+        others = error.readable
+    if refused := refusals_in(full_names.among(specs.values(), others.values())):
+        raise CommandError("\n".join(refused))
 
 
 def _check_variables(settings: Settings, name: str, env: Mapping[str, str]) -> None:
