@@ -97,6 +97,24 @@ def effects(before: Declaration, after: Declaration, survey: Survey) -> list[Eff
 
 
 @dataclass(frozen=True)
+class _Use:
+    """How the declared services use one volume or folder after the change."""
+
+    key: str
+    #: Their names, for messages.
+    services: str
+    #: The nodes on which they may run, and whether one of them runs on all of those.
+    places: set[str]
+    everywhere: bool
+    #: Whether all of them may start without the data.
+    is_cache: bool
+
+    @property
+    def impact_of_loss(self) -> Impact:
+        return Impact.NEW if self.is_cache else Impact.DATA
+
+
+@dataclass(frozen=True)
 class _Change:
     before: Declaration
     after: Declaration
@@ -125,43 +143,78 @@ class _Change:
 
     def moved(self, key: str) -> Iterator[Effect]:
         """Yield the effects on data that may be mounted on nodes that do not have it after the change."""
-        before, after = self.before, self.after
-        specs, old_places = [after.services[name] for name in after.users[key]], before.nodes_of(key)
-        # A service whose only node is drained waits for it.
-        places = after.nodes_of(key).difference(after.inactive) or after.nodes_of(key)
-        everywhere = any(spec.is_global for spec in specs)
-        same_services = all(before.scheduling(name) == after.scheduling(name) for name in after.users[key])
-        keeps_nodes = old_places.difference(before.inactive) <= places and not (everywhere and places - old_places)
-        if same_services and keeps_nodes:
+        use = self._use_of(key)
+        if self._keeps_its_nodes(use):
             return
-        services, replaced = ", ".join(sorted(after.users[key])), self._describe_replaced(key)
-        is_cache = all(map(is_anywhere, specs))
-        at_risk = Impact.NEW if is_cache else Impact.DATA
+        replaced = self._describe_replaced(key)
         if not self._is_local(key):
             if replaced:
-                yield _effect(key, at_risk, f"may start empty for {services}{replaced}")
+                yield _effect(key, use.impact_of_loss, f"may start empty for {use.services}{replaced}")
             return
         copies = self._copies(key)
-        current = copies & {*self.survey.nodes_using(key)} or copies & old_places or copies
-        if (left := current.difference(places, self.after.deleted)) and (key in before.users or not copies & places):
-            older = (copies & places) - current
-            suffix = f", and will use another copy{_on(older)}" if older else ""
-            impact = at_risk if older and not is_cache and not current & places else Impact.CHANGE
-            yield _effect(key, impact, f"left behind{_on(left)}: {services} cannot run there{suffix}")
-        empty, answered = places - copies, self._located(key).keys()
-        had_home = {home.node for home in self.survey.homes if home.key == key}
-        was_down = had_home or any(key in stack.owned for stack in before.stacks.values())
-        if key not in before.users and not replaced and (was_down or mounts.kind_of(key) == "path"):
-            empty &= answered  # The state does not record where such data is.
-        if not empty:
-            if replaced:
-                yield _effect(key, at_risk, f"is mounted with its existing content for {services}{replaced}")
+        in_use, expected = copies & {*self.survey.nodes_using(key)}, copies & self.before.nodes_of(key)
+        current = in_use or expected or copies
+        yield from self._left_behind(use, copies, current)
+        if empty := self._nodes_without_copy(use, copies, is_replacement=bool(replaced)):
+            yield self._empty_start(use, empty, current, replaced)
+        elif replaced:
+            yield _effect(key, use.impact_of_loss, f"is mounted with its existing content for {use.services}{replaced}")
+
+    def _use_of(self, key: str) -> _Use:
+        after = self.after
+        specs, allowed = [after.services[name] for name in after.users[key]], after.nodes_of(key)
+        return _Use(
+            key,
+            services=", ".join(sorted(after.users[key])),
+            places=allowed.difference(after.inactive) or allowed,  # A service whose only node is drained waits for it.
+            everywhere=any(spec.is_global for spec in specs),
+            is_cache=all(map(is_anywhere, specs)),
+        )
+
+    def _keeps_its_nodes(self, use: _Use) -> bool:
+        """Return whether the same services go on using the data on the same nodes."""
+        before, after, old_places = self.before, self.after, self.before.nodes_of(use.key)
+        if any(before.scheduling(name) != after.scheduling(name) for name in after.users[use.key]):
+            return False
+        loses_a_node = bool(old_places.difference(before.inactive) - use.places)
+        starts_on_a_new_node = use.everywhere and bool(use.places - old_places)
+        return not loses_a_node and not starts_on_a_new_node
+
+    def _left_behind(self, use: _Use, copies: set[str], current: set[str]) -> Iterator[Effect]:
+        """Yield the effect on the ``current`` copies whose nodes the services cannot use any more."""
+        left, usable = current.difference(use.places, self.after.deleted), copies & use.places
+        is_new_and_has_a_copy = use.key not in self.before.users and bool(usable)
+        if not left or is_new_and_has_a_copy:
             return
-        loses_data = replaced or had_home - places or (current and not (everywhere and current & places))
-        suffix = replaced or (f"; its data is{_on(current)}" if current else "")
-        outcome = "starts empty" if everywhere or empty == places else "may start empty"
-        text = f"{outcome}{_on(empty, 'and' if everywhere else 'or')} for {services}{suffix}"
-        yield _effect(key, at_risk if loses_data else Impact.NEW, text)
+        text = f"left behind{_on(left)}: {use.services} cannot run there"
+        if outdated := usable - current:
+            text += f", and will use another copy{_on(outdated)}"
+        has_only_outdated = bool(outdated) and usable == outdated
+        yield _effect(use.key, Impact.DATA if has_only_outdated and not use.is_cache else Impact.CHANGE, text)
+
+    def _nodes_without_copy(self, use: _Use, copies: set[str], *, is_replacement: bool) -> set[str]:
+        """Return the nodes on which the services would start without the data, as far as that is known."""
+        key = use.key
+        if key in self.before.users or is_replacement:
+            return use.places - copies
+        was_down = bool(self._homes_of(key)) or any(key in stack.owned for stack in self.before.stacks.values())
+        if was_down or mounts.kind_of(key) == "path":
+            # The state does not record where such data is, so a node that does not respond may have it.
+            return (use.places - copies) & self._located(key).keys()
+        return use.places - copies
+
+    def _empty_start(self, use: _Use, empty: set[str], current: set[str], replaced: str) -> Effect:
+        leaves_its_home = bool(self._homes_of(use.key) - use.places)
+        only_adds_copies = use.everywhere and bool(current & use.places)
+        loses_data = bool(replaced) or leaves_its_home or (bool(current) and not only_adds_copies)
+        outcome = "starts empty" if use.everywhere or empty == use.places else "may start empty"
+        where = _on(empty, "and" if use.everywhere else "or")
+        detail = replaced or (f"; its data is{_on(current)}" if current else "")
+        impact = use.impact_of_loss if loses_data else Impact.NEW
+        return _effect(use.key, impact, f"{outcome}{where} for {use.services}{detail}")
+
+    def _homes_of(self, key: str) -> set[str]:
+        return {home.node for home in self.survey.homes if home.key == key}
 
     def _describe_replaced(self, key: str) -> str:
         """Describe the old data that new data replaces, at the same mount path or in a renamed stack; else ""."""

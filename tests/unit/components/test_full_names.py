@@ -87,11 +87,8 @@ def test_the_stacks_of_one_program_are_compared_if_they_share_a_swarm():
 
     with golden.raises(pulumi.RunError, "shop_db_data"):
         run(program(Volume(source="data")))
-    for allowed in (
-        program(Volume(source="shop_db_data", external=True)),
-        program(Volume(source="data"), replace(SWARM, cluster_id="d")),
-    ):
-        assert len(run(allowed).of("Service")) == 2
+    assert len(run(program(Volume(source="shop_db_data", external=True))).of("Service")) == 2
+    assert len(run(program(Volume(source="data"), replace(SWARM, cluster_id="d"))).of("Service")) == 2
 
 
 def of_another_project(name="shop_app", source="shop_db_data"):

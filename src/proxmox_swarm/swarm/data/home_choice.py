@@ -160,37 +160,66 @@ class Choice:
 
     def _present_home(self, spec: ServiceSpec, mount: Mount, allowed: Collection[str]) -> Home | None:
         """Return where the service's copy of the data is. New data has no node. None leaves the service without a home."""
-        name, key, survey = spec.name, mount.key, self.survey
-        home, proposal = self._home(mount, name), homes.find(key, name, self.proposed)
-        running, live = survey.nodes_using(key, name), survey.spec_of(name)
-
-        def pick(found: Sequence[str]) -> str:
-            return max(found, key=lambda node: (node in allowed, proposal is not None and node == proposal.node))
-
+        running = self.survey.nodes_using(mount.key, spec.name)
         if running and not any(running):  # An unmanaged node has no name, so it cannot be a home.
             return None
-        if home is not None:
-            if not running or home.node in running or home.moving_to or homes.holding(live, [home]):
-                return home
-            if _follows(spec, mount):
-                return None
-            if self._others_stay(home, name):
-                return Home(key, pick(running), name)
-            lost_constraint = needing_home(live) and home.node in allowed and not self._at(mount, home.node).empty
-            return home if lost_constraint else Home(key, pick(running), home.service)
-        new = Home(key, "", proposal.service if proposal else "")
-        if running:
-            return replace(new, node=pick(running))
-        own, any_service = (survey.nodes_using(key, service, or_last=True) for service in (name, None))
-        used_on = own or [node for node in any_service if node in self.allowed[name]]
-        if used_on := [node for node in used_on if node and self._at(mount, node).exists]:
-            return replace(new, node=pick(used_on))
-        copies = [node for node in survey.copies(mount) if node in self.allowed[name]]
+        home = self._home(mount, spec.name)
+        if home is None:
+            return self._first_home(spec, mount, allowed)
+        is_away = bool(running) and home.node not in running
+        is_held = bool(home.moving_to or homes.holding(self.survey.spec_of(spec.name), [home]))
+        if is_away and not is_held:
+            return self._home_of_stray(home, spec, mount, allowed)
+        return home
+
+    def _home_of_stray(self, home: Home, spec: ServiceSpec, mount: Mount, allowed: Collection[str]) -> Home | None:
+        """Return the home of a service that runs on another node than the recorded home, without its constraint."""
+        name = spec.name
+        if _follows(spec, mount):
+            return None
+        node = self._preferred(self.survey.nodes_using(mount.key, name), mount, name, allowed)
+        if self._others_stay(home, name):  # The service keeps the copy that it has, for itself.
+            return Home(mount.key, node, name)
+        # If it has only lost its constraint, it returns to its data. Otherwise the copy in use is the current one.
+        may_return = bool(needing_home(self.survey.spec_of(name))) and home.node in allowed
+        if may_return and not self._at(mount, home.node).empty:
+            return home
+        return Home(mount.key, node, home.service)
+
+    def _first_home(self, spec: ServiceSpec, mount: Mount, allowed: Collection[str]) -> Home:
+        """Return the home of data that has no record: where it is used, was last used, or exists. New data has no node."""
+        name = spec.name
+        proposal = homes.find(mount.key, name, self.proposed)
+        found = (
+            self.survey.nodes_using(mount.key, name)
+            or self._last_used_on(mount, name)
+            or self._unused_copies(mount, name, allowed, is_decided=proposal is not None)
+        )
+        node = self._preferred(found, mount, name, allowed) if found else ""
+        return Home(mount.key, node, proposal.service if proposal else "")
+
+    def _last_used_on(self, mount: Mount, name: str) -> list[str]:
+        """Return the nodes that still have the data, and on which this service, or else another one, last used it."""
+        own = self.survey.nodes_using(mount.key, name, or_last=True)
+        others = [node for node in self.survey.nodes_using(mount.key, or_last=True) if node in self.allowed[name]]
+        return [node for node in own or others if node and self._at(mount, node).exists]
+
+    def _unused_copies(self, mount: Mount, name: str, allowed: Collection[str], *, is_decided: bool) -> list[str]:
+        """Return the nodes whose copy may be the data, although no task shows it. Several copies are a conflict."""
+        copies = [node for node in self.survey.copies(mount) if node in self.allowed[name]]
         copies = [node for node in copies if node in allowed] or copies
-        # Hooks often create the same folder on every node, but only a task fills a volume.
-        if len(copies) > 1 and proposal is None and not mount.path:
-            self.conflicts.append(Conflict(name, key, tuple(copies), ""))
-        return replace(new, node=pick(copies)) if len(copies) == 1 or (copies and not mount.path) else new
+        if len(copies) <= 1:
+            return copies
+        if mount.path:  # Hooks often create the same folder on every node, but only a task fills a volume.
+            return []
+        if not is_decided:
+            self.conflicts.append(Conflict(name, mount.key, tuple(copies), ""))
+        return copies
+
+    def _preferred(self, found: Sequence[str], mount: Mount, name: str, allowed: Collection[str]) -> str:
+        """Return the first of these nodes that is allowed and proposed, or else allowed, or else proposed."""
+        proposal = homes.find(mount.key, name, self.proposed)
+        return max(found, key=lambda node: (node in allowed, proposal is not None and node == proposal.node))
 
     def _away_from(
         self, home: Home, spec: ServiceSpec, mount: Mount, allowed: Collection[str], beside: str

@@ -52,6 +52,15 @@ class Item:
         return self.mount.kind == "named" and self.mount.driver == "local" and not self.mount.options
 
 
+@dataclass(frozen=True)
+class _Answer:
+    """What a node says: its volumes, the places of the mounts that it was asked about, and its containers' mounts."""
+
+    volumes: Mapping[Mount, Location]
+    located: Mapping[Mount, Location]
+    uses: Sequence[Use]
+
+
 @dataclass
 class NodeData:
     """The node-local data of one node. Call :meth:`read` once."""
@@ -71,53 +80,20 @@ class NodeData:
 
     def read(self, host: Target | None) -> NodeData:
         """Ask the node, if it has a login and responds, and complete its answer from the swarm. Return this object."""
-        survey = self.survey
-        specs = [*survey.services.values(), *self.declared]
-        # A read-only path belongs to whoever wrote it, but a volume exists only for the containers.
-        used = [(s, m) for s in specs for m in mounts.of_service(s) if not (m.read_only and m.kind != "named")]
-        by_key = {mount.key: mount for _, mount in used}
-        recorded = [
-            by_key.get(home.key) or Mount.of_key(home.key)
-            for home in survey.homes
-            if self.node in (home.node, *home.copies)
-        ]
-        lasting = {*recorded, *(mount for _, mount in used if not mount.per_task)}
-
-        def ask(host: Target) -> tuple[dict[Mount, Location], dict[Mount, Location], list[Use]]:
-            return (
-                locations.volumes_on(host, access=survey.access),
-                locations.locate(host, lasting, access=survey.access),
-                locations.in_use(host, survey.services.values(), access=survey.access),
-            )
-
-        answer = locations.ask_each([host] if host else [], ask, TIMEOUT).get(self.node)
+        used = self._used_mounts()
+        recorded = self._recorded_mounts(used)
+        answer = self._ask(host, {*recorded, *(mount for _, mount in used if not mount.per_task)})
         self.responded = answer is not None
-        volumes, located, uses = answer or ({}, {}, [])
-        self._runs_tasks = any(use.service for use in uses)
+        answer = answer or _Answer({}, {}, [])
+        self._runs_tasks = any(use.service for use in answer.uses)
 
-        def copies(mount: Mount) -> dict[Mount, Location]:
-            listed = {v: at for v, at in volumes.items() if volume_names.may_expand_to(mount.source, v.source)}
-            return listed or {mount: located.get(mount) or self._assumed(mount)}
-
-        for use in uses:
-            spec = survey.spec_of(use.service) if use.service else None
-            self._add(use.mount, use.location, spec, use.container)
-        mounted = {use.mount.source for use in uses}
-        for volume, location in volumes.items():
-            if volume.source not in mounted:
-                self._add(volume, location)
+        self._add_present(answer)
         for mount in recorded:
-            for copy, location in copies(mount).items():
+            for copy, location in self._copies(mount, answer).items():
                 self._add(copy, location)
         for spec, mount in used:
-            for copy, location in () if mount.per_task and self.responded else copies(mount).items():
-                if self._uses(spec, mount, location):
-                    self._add(replace(copy, target=mount.target), location, spec)
-                elif self.responded and not location.empty and self._has_run(spec, mount):
-                    self._add(copy, location)
-        for key in mounts.placeholders(survey.services.values()) & self.items.keys():
-            if self.items[key].location.empty or not self.responded:
-                del self.items[key]
+            self._add_declared(spec, mount, answer)
+        self._drop_placeholders()
         return self
 
     def effects(self, event: Event) -> list[Effect]:
@@ -163,6 +139,60 @@ class NodeData:
             for key in sorted(keys):
                 found.setdefault(key, []).append(spec.name)
         return found
+
+    def _used_mounts(self) -> list[tuple[ServiceSpec, Mount]]:
+        """Return the mounts of the live and the declared services."""
+        specs = [*self.survey.services.values(), *self.declared]
+        # A read-only path belongs to whoever wrote it, but a volume exists only for the containers.
+        return [(s, m) for s in specs for m in mounts.of_service(s) if not m.read_only or m.kind == "named"]
+
+    def _recorded_mounts(self, used: Sequence[tuple[ServiceSpec, Mount]]) -> list[Mount]:
+        """Return the data whose home is this node, or of which a move has left a copy here."""
+        by_key = {mount.key: mount for _, mount in used}
+        keys = [home.key for home in self.survey.homes if self.node in (home.node, *home.copies)]
+        return [by_key.get(key) or Mount.of_key(key) for key in keys]
+
+    def _ask(self, host: Target | None, lasting: Collection[Mount]) -> _Answer | None:
+        access, services = self.survey.access, self.survey.services.values()
+
+        def ask(host: Target) -> _Answer:
+            return _Answer(
+                locations.volumes_on(host, access=access),
+                locations.locate(host, lasting, access=access),
+                locations.in_use(host, services, access=access),
+            )
+
+        return locations.ask_each([host] if host else [], ask, TIMEOUT).get(self.node)
+
+    def _copies(self, mount: Mount, answer: _Answer) -> dict[Mount, Location]:
+        """Return the node's volumes with this name, which may be a template, or else where the data is or would be."""
+        listed = {v: at for v, at in answer.volumes.items() if volume_names.may_expand_to(mount.source, v.source)}
+        return listed or {mount: answer.located.get(mount) or self._assumed(mount)}
+
+    def _add_present(self, answer: _Answer) -> None:
+        """Add what the node's containers mount, and its other volumes."""
+        for use in answer.uses:
+            spec = self.survey.spec_of(use.service) if use.service else None
+            self._add(use.mount, use.location, spec, use.container)
+        mounted = {use.mount.source for use in answer.uses}
+        for volume, location in answer.volumes.items():
+            if volume.source not in mounted:
+                self._add(volume, location)
+
+    def _add_declared(self, spec: ServiceSpec, mount: Mount, answer: _Answer) -> None:
+        """Add a service's mount if this node has its current data, or an old copy that one of its tasks wrote."""
+        if mount.per_task and self.responded:
+            return  # The containers have shown these volumes.
+        for copy, location in self._copies(mount, answer).items():
+            if self._uses(spec, mount, location):
+                self._add(replace(copy, target=mount.target), location, spec)
+            elif self.responded and not location.empty and self._has_run(spec, mount):
+                self._add(copy, location)
+
+    def _drop_placeholders(self) -> None:
+        for key in mounts.placeholders(self.survey.services.values()) & self.items.keys():
+            if self.items[key].location.empty or not self.responded:
+                del self.items[key]
 
     def _add(self, mount: Mount, location: Location, spec: ServiceSpec | None = None, container: str = "") -> None:
         place = mount.place(self.shared) if location.place is Place.UNKNOWN else location.place

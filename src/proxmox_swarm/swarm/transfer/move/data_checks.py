@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.data import locations, mounts, volume_names
 from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.data.locations import Location
-from proxmox_swarm.swarm.engine.errors import none_if_missing
+from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.transfer.move.request import Cluster, Request
 from proxmox_swarm.swarm.transfer.move.users import containers
 from proxmox_swarm.swarm.transfer.volume_data import DataPath, VolumeData
@@ -40,7 +40,7 @@ def plan(
             own = replace(own, mode="copy")
         if request.mode == "existing" and containers(cluster, [home], [request.to]):
             cluster.say(f"{mounts.describe(home.key)}: keeping the copy that is in use on {request.to}")
-        elif step := _step(cluster, own, home, data, is_named=is_named):
+        elif step := _Step.of(cluster, own, home, data, is_named=is_named).decide():
             _require_replaceable(cluster, own, home, step, data, is_named=is_named)
             steps[home.key] = step
     if lack := lack_of_space([step for step in steps.values() if isinstance(step, Copy)]):
@@ -56,46 +56,104 @@ def locate(cluster: Cluster, key: str, host: Target) -> tuple[DataPath, Location
     return DataPath(host, path, mount.source if path.endswith(f"/volumes/{mount.source}/_data") else ""), location
 
 
-def _step(
-    cluster: Cluster, request: Request, home: Home, data: VolumeData, *, is_named: bool
-) -> Copy | EmptyStart | None:
-    """Return the transfer for one home, or None if the target's copy is used as it is."""
-    what, host = mounts.describe(home.key), cluster.responding(home.node)
-    to, there = locate(cluster, home.key, cluster.host(request.to))
-    source, here = locate(cluster, home.key, host) if host else (None, Location())
-    if request.mode == "existing":
-        if not there.empty or (there.exists and (here.empty or not (is_named or host))) or (source and not source.path):
-            cluster.say(f"{what}: using the copy that is on {request.to}")
-            return None
-        if is_named or not host:
-            hint = "Put the data there first, or choose a node that has a copy."
-            hint += "" if is_named else f" To start without it, create it empty on {request.to}."
-            raise request.error(f"{what} is {'empty' if there.exists else 'missing'} on {request.to}", hint)
-    is_unused_volume = not is_named and to.volume and there.empty  # Docker creates a volume only for a container.
-    if request.mode != "empty" and not (host and (here.exists or is_unused_volume)):
-        is_deployed = any(one.node == home.node for one in cluster.hosts)
-        state = (
-            "does not have it" if host else "does not respond" if is_deployed else "is no longer a node of this stack"
-        )
-        existing = "" if there.empty else f" To use the copy on {request.to}, run {request.command('--existing')}."
-        raise request.error(
-            f"{what} cannot be copied from {home.node}, which {state}",
-            f"To keep the current data, restore {home.node} and run this command again.{existing} "
-            f"To start without the data, run {request.command('--empty')}.",
-        )
-    starts_empty = not here.exists or (is_named and request.mode == "empty")
-    for side, location in ((None if starts_empty else source, here), (to, there)):
-        if side and not side.path:
-            cause = f"{what} is not a folder on a disk of {side.node.node} (storage: {location.place})"
+@dataclass(frozen=True)
+class _Step:
+    """The decision about one home of a move. ``is_named`` is false for the data that only follows the named data."""
+
+    cluster: Cluster
+    request: Request
+    home: Home
+    data: VolumeData
+    is_named: bool
+    #: The data on its home, which has no ``source`` if it does not respond, and the data on the target.
+    source: DataPath | None
+    here: Location
+    to: DataPath
+    there: Location
+
+    @staticmethod
+    def of(cluster: Cluster, request: Request, home: Home, data: VolumeData, *, is_named: bool) -> _Step:
+        host = cluster.responding(home.node)
+        to, there = locate(cluster, home.key, cluster.host(request.to))
+        source, here = locate(cluster, home.key, host) if host else (None, Location())
+        return _Step(cluster, request, home, data, is_named, source, here, to, there)
+
+    def decide(self) -> Copy | EmptyStart | None:
+        """Return the transfer, or None if the target's copy is used as it is. Raises SwarmError, HostError."""
+        mode = self.request.mode
+        if mode == "existing":
+            if self._can_use_existing():
+                self.cluster.say(f"{self._what}: using the copy that is on {self.request.to}")
+                return None
+            is_copied_along = not self.is_named and self.source is not None
+            if not is_copied_along:
+                raise self._nothing_on_target()
+        if mode != "empty" and not self._has_source():
+            raise self._nothing_to_copy()
+        is_given_up = self.is_named and mode == "empty"
+        if self.source is None or not self.here.exists or is_given_up:
+            return self._empty_start()
+        return self._copy(self.source)
+
+    @property
+    def _what(self) -> str:
+        return mounts.describe(self.home.key)
+
+    def _can_use_existing(self) -> bool:
+        if not self.there.empty:
+            return True
+        if self.source is not None and not self.source.path:  # It cannot be copied, so the user has seen to it.
+            return True
+        # An empty copy is right if the original is empty too, or if it only follows and its home is gone.
+        follows_without_source = not self.is_named and self.source is None
+        return self.there.exists and (self.here.empty or follows_without_source)
+
+    def _has_source(self) -> bool:
+        # Docker creates a volume only for a container, so one that was never used is missing on both nodes.
+        is_unused_volume = not self.is_named and bool(self.to.volume) and self.there.empty
+        return self.source is not None and (self.here.exists or is_unused_volume)
+
+    def _empty_start(self) -> EmptyStart:
+        self._require_folder(self.to, self.there)
+        present, source = self.data.measure(self.to), self.source
+        return EmptyStart(self.to, present, self.data.measure(source).owner if source and source.path else ())
+
+    def _copy(self, source: DataPath) -> Copy:
+        request = self.request
+        self._require_folder(source, self.here)
+        self._require_folder(self.to, self.there)
+        present, original = self.data.measure(self.to), self.data.measure(source)
+        if inner := [point for point in original.mount_points if point != original.path]:
+            cause = f"{self._what} contains the mount point {inner[0]} on {self.home.node}"
             raise request.error(cause, _copy_manually(request))
-    present = data.measure(to)
-    if source is None or starts_empty:
-        return EmptyStart(to, present, data.measure(source).owner if source and source.path else ())
-    original, engine = data.measure(source), cluster.access.engine(source.node)
-    if inner := [point for point in original.mount_points if point != original.path]:
-        raise request.error(f"{what} contains the mount point {inner[0]} on {home.node}", _copy_manually(request))
-    volume = none_if_missing(lambda: engine.volume(source.volume)) if source.volume else None
-    return Copy(source, original, to, present, volume.labels if volume else {}, request.replace and is_named)
+        engine = self.cluster.access.engine(source.node)
+        volume = none_if_missing(lambda: engine.volume(source.volume)) if source.volume else None
+        labels = volume.labels if volume else {}
+        return Copy(source, original, self.to, present, labels, request.replace and self.is_named)
+
+    def _require_folder(self, side: DataPath, location: Location) -> None:
+        if not side.path:
+            cause = f"{self._what} is not a folder on a disk of {side.node.node} (storage: {location.place})"
+            raise self.request.error(cause, _copy_manually(self.request))
+
+    def _nothing_on_target(self) -> SwarmError:
+        to, hint = self.request.to, "Put the data there first, or choose a node that has a copy."
+        hint += "" if self.is_named else f" To start without it, create it empty on {to}."
+        return self.request.error(f"{self._what} is {'empty' if self.there.exists else 'missing'} on {to}", hint)
+
+    def _nothing_to_copy(self) -> SwarmError:
+        request, node = self.request, self.home.node
+        if self.source is not None:
+            state = "does not have it"
+        elif any(host.node == node for host in self.cluster.hosts):
+            state = "does not respond"
+        else:
+            state = "is no longer a node of this stack"
+        hint = f"To keep the current data, restore {node} and run this command again."
+        if not self.there.empty:
+            hint += f" To use the copy on {request.to}, run {request.command('--existing')}."
+        hint += f" To start without the data, run {request.command('--empty')}."
+        return request.error(f"{self._what} cannot be copied from {node}, which {state}", hint)
 
 
 def _require_replaceable(
