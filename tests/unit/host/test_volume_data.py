@@ -208,6 +208,16 @@ def test_replaced_data_is_kept_as_a_volume_without_a_stack_label(hosts: HostPair
     assert not (hosts.destination / "old").exists()
 
 
+def test_a_restore_fails_if_its_prepared_copy_is_gone(hosts: HostPair) -> None:
+    hosts.destination.mkdir(parents=True)
+    (hosts.destination / "old").write_text("old")
+    SSH_DATA.stage(hosts.target, (0o40700, os.getuid(), os.getgid()))
+    SSH_DATA.clear(hosts.target)
+    with pytest.raises(CommandFailed):
+        SSH_DATA.install(hosts.target, {}, ".kept")
+    assert (hosts.destination / "old").read_text() == "old"
+
+
 def test_a_bind_folder_is_copied_through_symbolic_links_and_gets_its_parents(hosts: HostPair, tmp_path: Path) -> None:
     real = tmp_path / "disk" / "new parent" / "db"
     (tmp_path / "from").symlink_to(hosts.data)

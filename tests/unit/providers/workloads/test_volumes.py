@@ -61,6 +61,12 @@ def test_a_volume_stays_for_a_declared_stack_whose_services_are_down(disk, recor
     assert "lemp_data" in disk
 
 
+def test_a_volume_stays_when_its_stack_is_renamed_a_second_time(disk, record):
+    VOLUMES.check({}, {**record, "stack": "third", "owned": {}})
+    VOLUMES.delete("second", {**record, "stack": "second"})
+    assert "lemp_data" in disk
+
+
 def test_a_volume_stays_for_a_running_service(disk, record, web):
     SERVICE.create(web)
     VOLUMES.delete("lemp", record)

@@ -7,6 +7,8 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.services import own_volumes
 
 
 @pytest.mark.parametrize(("old", "new"), list(itertools.permutations("abc", 2)))
@@ -25,3 +27,14 @@ def test_two_nodes_are_never_a_home_at_the_same_time(world, monkeypatch, old, ne
     homes.write(engine, [home.arrived(new)], hosts, deadline)
     assert labeled == [[], [new]]
     assert homes.read(engine, deadline) == [Home("data", new, copies=(old,))]
+
+
+def test_a_removed_stack_keeps_the_homes_of_the_volumes_that_still_exist(world):
+    """Without its home, a volume on a node that was offline would be hidden by an empty one when the stack returns."""
+    swarm = Swarm(world.targets("a"), world.build(["a"], ["b", "c"]).id, world)
+    engine, hosts, deadline = world.engine(world.target("a")), world.targets(*"abc"), Deadline.after(600, world.clock)
+    kept = [Home("foreign", "b"), Home("offline", "c"), Home("shared", "b")]
+    homes.write(engine, [Home("deleted", "b"), *kept], hosts, deadline)
+    world["c"].online = False
+    own_volumes.remove(swarm, dict.fromkeys(["deleted", "offline", "shared"], "shop"), ["shared"], hosts)
+    assert homes.read(engine, deadline) == kept
