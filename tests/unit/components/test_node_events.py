@@ -161,6 +161,12 @@ def test_data_of_a_service_without_tasks_blocks_a_rebuild(cluster, homes):
     assert "/srv/db" in cluster.refusal({WITHOUT_DISK: REBUILD})
 
 
+@pytest.mark.parametrize(("source", "is_guarded"), [("files", True), ("/srv/files", False)])
+def test_a_read_only_volume_is_the_services_data_but_a_read_only_path_is_not(cluster, source, is_guarded):
+    cluster.service(source, replicas=0)["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["ReadOnly"] = True
+    assert bool(cluster.refusal({WITHOUT_DISK: REBUILD}, guards=STRICT)) == is_guarded
+
+
 @pytest.mark.parametrize("homes", [[], [Home("/srv/my db", WITHOUT_DISK)]])
 def test_a_home_cannot_be_removed(cluster, homes):
     cluster.service("/srv/my db")
