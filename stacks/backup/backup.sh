@@ -4,6 +4,7 @@
 #   backup.sh now [NAME…]        Backs up these volumes and paths, or all.
 #   backup.sh serve              Makes the scheduled backups.
 #   backup.sh init               Creates the repository if it is missing.
+#   backup.sh check FOLDER       Checks the databases in a scratch copy on the node.
 #   backup.sh attached COMMAND…  Runs a command until standard input closes. `docker exec` would leave it running.
 set -eu
 
@@ -37,6 +38,11 @@ serve)
   configure_sftp
   mkdir -p "/host$folder"
   cp /agent/* "/host$folder/"
+  # A snapshot has a volume below /volumes, wherever this node's engine stores it.
+  root=$(chroot /host docker info --format '{{.DockerRootDir}}')
+  volumes=$(chroot /host readlink -f "$root/volumes")
+  ln -sfn "$volumes" "/host$folder/volumes"
+  [ -e /volumes ] || ln -s "/host$volumes" /volumes
   ;;
 esac
 exec chroot /host python3 -BSu "$folder/main.py" "$@"

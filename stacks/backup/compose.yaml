@@ -41,18 +41,18 @@ services:
       RESTIC_PROGRESS_FPS: "0.1"
       BACKUP_AT: "${BACKUP_AT:-02:30}"
       BACKUP_VOLUMES: "${BACKUP_VOLUMES:-}"
+      BACKUP_EXCLUDE: "${BACKUP_EXCLUDE:-}"
       # The shipped servers mount a whole data disk and replicate their data, and the mirror is a cache.
-      BACKUP_EXCLUDE: "${BACKUP_EXCLUDE:-} postgres_server postgres_etcd-? seaweedfs_server mirror_mirror"
+      ALWAYS_EXCLUDE: postgres_server postgres_etcd-? seaweedfs_server mirror_mirror
       # Without --keep-within, a backup after a data loss would replace the good backup of the same day.
       BACKUP_KEEP: "${BACKUP_KEEP:---keep-within 7d --keep-daily 7 --keep-weekly 5 --keep-monthly 12}"
     volumes:
       - repository:/repository
       - ./backup.sh:/usr/local/bin/backup.sh:ro
       - ./agent:/agent:ro
-      - /var/lib/docker/volumes:/volumes:ro
-      - /:/host:rslave # for bind-mounted paths, dumps and restores. It gives this service root on the node
+      - /:/host:rslave # for the data, dumps and restores. It gives this service root on the node
     healthcheck: # A failed backup does not count, because a restart would not repair it.
-      test: [CMD-SHELL, "test -e /host/run/proxmox-swarm-backup/$$SERVICE/lock"]
+      test: [CMD-SHELL, "test -e /volumes && test -e /host/run/proxmox-swarm-backup/$$SERVICE/lock"]
       interval: 1m
       timeout: 10s
       retries: 3
@@ -61,7 +61,7 @@ services:
     deploy:
       mode: global
       endpoint_mode: dnsrr
-      labels: {proxmox-swarm.backup-agent: "1"}
+      labels: {proxmox-swarm.backup-agent: "2"} # the version of the agent's commands
       resources:
         limits: {cpus: "${BACKUP_CPUS:-1}", memory: "${BACKUP_MEMORY:-1G}"}
         reservations: {memory: 32M}
@@ -89,7 +89,8 @@ services:
 
 volumes:
   repository: # an empty directory, unless the BACKUP_MOUNT_* variables specify an NFS export
-    name: "backup_repository_${BACKUP_MOUNT_TYPE:-none}" # a volume's options cannot be changed, so each type has its own volume
+    name: "backup_repository_${BACKUP_MOUNT_TYPE:-none}"
+    x-name-by-options: true # a volume's options cannot be changed, so other options give another volume
     driver_opts:
       type: "${BACKUP_MOUNT_TYPE:-}"
       device: "${BACKUP_MOUNT_DEVICE:-}"

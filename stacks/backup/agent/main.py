@@ -11,13 +11,17 @@ import subprocess
 import sys
 import time
 from collections.abc import Collection
+from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 
+import databases
 import repository
 import save
 import sources
+import variables
 from report import FOLDER, METRICS, Entry, Report, write
-from repository import Snapshot
+from repository import Lock, Snapshot
 from sources import Failure, Source
 
 DAY = 86400
@@ -30,9 +34,8 @@ ERRORS = (Failure, OSError, ValueError, subprocess.TimeoutExpired)
 
 def last_scheduled(now: float) -> float:
     """Return the most recent occurrence of BACKUP_AT."""
-    if not (found := re.fullmatch(r"([01]?\d|2[0-3]):([0-5]\d)(:\d\d)?", os.environ["BACKUP_AT"])):
-        sys.exit("BACKUP_AT must be a time of day, such as 02:30")
-    return now - (now - int(found[1]) * 3600 - int(found[2]) * 60) % DAY
+    hour, minute = map(int, variables.backup_time().split(":")[:2])
+    return now - (now - hour * 3600 - minute * 60) % DAY
 
 
 def is_due(entry: Entry, now: float) -> bool:
@@ -44,8 +47,11 @@ def is_due(entry: Entry, now: float) -> bool:
     return max(entry.last, entry.unchanged) < int(scheduled)
 
 
-def run(names: Collection[str] = (), *, now: bool, retention: bool) -> Report:
-    """Read the repository, and back up the data that is due. With ``now``, back up the named data, or all."""
+def run(names: Collection[str] = (), *, now: bool, retention: bool, is_first: bool = False) -> Report:
+    """Read the repository, and back up the data that is due. With ``now``, back up the named data, or all.
+
+    ``is_first`` means that the variables may have changed since the last report.
+    """
     with (FOLDER / "lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -53,9 +59,17 @@ def run(names: Collection[str] = (), *, now: bool, retention: bool) -> Report:
             print("waiting for the backup that is running")
             fcntl.flock(lock, fcntl.LOCK_EX)
         report = Report.load()
+        report.schedule_error, repository.on_wait = variables.schedule_error(), partial(_publish_lock, report)
+        if is_first:
+            report.unmatched = {}
+            report.save()
         try:
             save.resume(report)
-            _back_up(report, names, now=now, retention=retention or bool(report.retention_error))
+            own = _back_up(report, names, now=now)
+            if report.retention_error or (retention and report.busy_since):
+                _apply_retention(report, own)
+            elif is_first:
+                _apply_retention(report, ())
         except ERRORS as error:
             report.error = str(error)
             print(f"cannot start the backups: {error}", file=sys.stderr)
@@ -65,10 +79,21 @@ def run(names: Collection[str] = (), *, now: bool, retention: bool) -> Report:
     return report
 
 
-def _back_up(report: Report, names: Collection[str], *, now: bool, retention: bool) -> None:
-    snapshots = [one for one in repository.snapshots() if "key" in one.tags]
+def _publish_lock(report: Report, lock: Lock | None) -> None:
+    report.lock = asdict(lock) if lock else {}
+    report.save()
+
+
+def _back_up(report: Report, names: Collection[str], *, now: bool) -> set[str]:
+    """Return the series whose last backup is good."""
+    listed = repository.snapshots()
+    snapshots, report.series = [one for one in listed if "key" in one.tags], repository.summaries(listed)
+    if report.lock or not now:
+        report.lock = next((asdict(lock) for lock in repository.locks() if lock.exclusive), {})
     earlier = {one.tags["key"] for one in snapshots if one.tags.get("node") == os.environ["NODE_HOSTNAME"]}
-    found = sources.find({*earlier, *(key for key, entry in report.data.items() if not entry.skipped)})
+    read_at = time.time()
+    on_node = sources.find({*earlier, *(key for key, entry in report.data.items() if not entry.skipped)})
+    found, report.unmatched, report.read_at = on_node.sources, on_node.unmatched, read_at
     report.error, report.data = "", {one.key: report.data[one.key] for one in found if one.key in report.data}
     series = {source.key: _compare(source, snapshots, report) for source in found}
     for source in found:
@@ -85,7 +110,8 @@ def _back_up(report: Report, names: Collection[str], *, now: bool, retention: bo
             if not entry.skipped:
                 report.busy_since = report.busy_since or entry.tried
                 report.save()
-                print(f"{source.key}: {save.save(source, entry, series[source.key], report)}")
+                is_repeated = not now and entry.last >= int(last_scheduled(entry.tried))
+                print(f"{source.key}: {save.save(source, entry, series[source.key], report, is_repeated=is_repeated)}")
             entry.error = ""
         except ERRORS as error:
             entry.error = str(error)
@@ -93,23 +119,25 @@ def _back_up(report: Report, names: Collection[str], *, now: bool, retention: bo
     for key, entry in report.data.items():
         if now and entry.skipped and (not names or key in names):
             print(f"{key}: skipped, because it is {entry.skipped}")
-    own = {series[key] for key, entry in report.data.items() if entry.last and not (entry.error or entry.skipped)}
-    if retention and own and (report.busy_since or report.retention_error):
-        report.save()
-        try:
-            repository.forget(own)
-            report.retention_error = ""
-        except ERRORS as error:
-            report.retention_error = f"cannot remove expired backups: {error}"
-            print(report.retention_error, file=sys.stderr)
+    return {series[key] for key, entry in report.data.items() if entry.last and not (entry.error or entry.skipped)}
+
+
+def _apply_retention(report: Report, own: Collection[str]) -> None:
+    report.save()
+    try:
+        repository.forget(own)
+        report.retention_error = ""
+    except ERRORS as error:
+        report.retention_error = f"cannot remove the backups that BACKUP_KEEP does not keep: {error}"
+        print(report.retention_error, file=sys.stderr)
 
 
 def _compare(source: Source, snapshots: list[Snapshot], report: Report) -> str:
     """Update the data's entry from the repository, and return its series."""
     try:
-        identity, is_empty = source.identity(), source.is_empty()
+        identity, skipped = source.identity(), source.why_skipped()
     except ERRORS:  # The backup of this data then fails with the reason, and the others continue.
-        identity, is_empty = "", False
+        identity, skipped = "", ""
     if source.key not in report.data or report.data[source.key].identity != identity:
         report.data[source.key] = Entry(identity)
     entry, host = report.data[source.key], os.environ["NODE_HOSTNAME"]
@@ -120,13 +148,14 @@ def _compare(source: Source, snapshots: list[Snapshot], report: Report) -> str:
     last = own[-1].time if own else 0
     if last < entry.last:
         entry.unchanged, entry.error = 0, "its last backup has disappeared from the repository"
-    entry.last, entry.live_database = last, bool(own) and "live" in own[-1].tags
-    if entry.skipped and not is_empty:
+    tags = own[-1].tags if own else {}
+    entry.last, entry.live_database, entry.dump = last, tags.get("live") == save.TORN, tags.get("dump", "")
+    if entry.skipped and not skipped:
         entry.first_seen = time.time()
     if source.is_excluded:
         entry.skipped, entry.error = "excluded", ""
     else:
-        entry.skipped = "empty" if is_empty else ""
+        entry.skipped = skipped
     if (adopted := _adoption(source.key, identity)).exists():
         return adopted.read_text()
     readable = re.sub(r"[^\w.-]+", "-", source.key, flags=re.ASCII).strip("-")
@@ -143,22 +172,27 @@ def _adoption(key: str, identity: str) -> Path:
 
 def adopt(key: str, series: str) -> None:
     """Let moved or restored data continue the series that it comes from."""
-    for source in sources.find([key]):
+    for source in sources.find([key]).sources:
         if source.key == key:
             write(_adoption(key, source.identity()), series)
 
 
 def serve() -> None:
     """Run the schedule until the container stops."""
-    announced = 0.0
+    announced, is_first = 0.0, True
     try:
         while True:
             due = round(last_scheduled(time.time())) + DAY
-            report = run(now=False, retention=True)
+            report = run(now=False, retention=True, is_first=is_first)
+            is_first = is_first and bool(report.error)
             if due != announced:
                 announced = due
-                print(f"next run at {os.environ['BACKUP_AT']} UTC")
-            time.sleep(max(0.0, min(RETRY if report.error else INTERVAL, due + 1 - time.time())))
+                print(f"next run at {variables.backup_time()} UTC")
+            end = min(time.time() + (RETRY if report.error else INTERVAL), due + 1)
+            while (left := end - time.time()) > 0:
+                time.sleep(min(left, RETRY))
+                if Report.load().lock:  # A command that was stopped while it waited may have left this in the report.
+                    break
     finally:
         METRICS.unlink(missing_ok=True)  # A stack that is removed must not fire alerts.
 
@@ -170,6 +204,8 @@ def main(command: str = "", *names: str) -> bool:
         serve()
     elif command == "adopt":
         adopt(*names)
+    elif command == "check":
+        databases.check(Path(*names))
     elif command in ("", "now"):
         report = run(names, now=True, retention=not command)
         errors = (entry.error for key, entry in report.data.items() if not names or key in names)

@@ -7,6 +7,7 @@ import os
 import time
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 
 FOLDER = Path(__file__).parent
 FILE = FOLDER / "report.json"
@@ -21,7 +22,7 @@ class Entry:
 
     identity: str
     first_seen: float = field(default_factory=time.time)
-    #: "excluded" or "empty" if the data needs no backup.
+    #: "excluded", "empty" or "not mounted" if the data gets no backup.
     skipped: str = ""
     #: The time of the last snapshot, and the time at which unused data was found to be older than that.
     last: float = 0
@@ -30,8 +31,10 @@ class Entry:
     error: str = ""
     #: Whether the last attempt paused a service. It is then not retried before the next night.
     has_paused: bool = False
-    #: Whether the last snapshot has the files of a running database.
+    #: Whether the last snapshot has files that a database changed meanwhile, although no label accepts that.
     live_database: bool = False
+    #: The recipe of the last snapshot, if that is a dump.
+    dump: str = ""
 
 
 @dataclass
@@ -45,6 +48,14 @@ class Report:
     busy_since: float = 0
     paused: list[str] = field(default_factory=list)
     paused_until: float = 0
+    schedule_error: str = ""
+    #: The entries of BACKUP_VOLUMES and BACKUP_EXCLUDE that matched nothing on this node at the time ``read_at``.
+    unmatched: dict[str, list[str]] = field(default_factory=dict)
+    read_at: float = 0
+    #: A summary of each series in the repository, whichever cluster has written it.
+    series: list[dict[str, Any]] = field(default_factory=list)
+    #: The fields of the lock that keeps this node from using the repository.
+    lock: dict[str, Any] = field(default_factory=dict)
 
     @staticmethod
     def load() -> Report:
@@ -52,7 +63,8 @@ class Report:
         try:
             saved = json.loads(FILE.read_text())
             data = {key: Entry(**entry) for key, entry in saved["data"].items()}
-            return Report(data, saved["error"], saved["retention_error"], 0, saved["paused"])
+            del saved["deadlines"]
+            return Report(**{**saved, "data": data, "busy_since": 0})
         except (OSError, ValueError, KeyError, TypeError):
             return Report()
 
@@ -64,7 +76,9 @@ class Report:
             if not one.skipped
         }
         write(FILE, json.dumps({**asdict(self), "deadlines": deadlines}))
-        samples = [("failing", "the repository", float(bool(self.error or self.retention_error)))]
+        samples = [
+            ("failing", "the repository", float(bool(self.error or self.retention_error or self.schedule_error)))
+        ]
         samples += [("failing", key, float(bool(one.error))) for key, one in self.data.items()]
         samples += [("deadline_seconds", key, deadline) for key, deadline in deadlines.items()]
         lines = (

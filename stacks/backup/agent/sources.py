@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-import fnmatch
 import json
 import os
 import re
-import stat
 import subprocess
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+import variables
 
 LABEL = "proxmox-swarm.backup"
 SERVICE = "com.docker.swarm.service.name"
 STACK = "com.docker.stack.namespace"
 #: The data folders of the images that get a recipe without a label.
-RECIPES = {"postgres": ("/var/lib/postgresql/data", "/var/lib/postgresql"), "mariadb": ("/var/lib/mysql",)}
+RECIPES = {
+    "postgres": ("/var/lib/postgresql/data", "/var/lib/postgresql"),
+    "mariadb": ("/var/lib/mysql",),
+    "mysql": ("/var/lib/mysql",),
+}
 #: These three follow the model of proxmox-swarm, so that `volumes` and the backups mean the same data.
 SYSTEM_PATHS = {
     *("/", "/etc", "/var/log", "/var/log/journal", "/var/lib/docker", "/var/lib/docker/volumes"),
@@ -32,7 +35,6 @@ NOT_LOCAL = {
 }
 #: Anonymous volumes, and the copies that a move or a restore prepares or sets aside.
 TEMPORARY = re.compile(r"^[0-9a-f]{64}$|\.proxmox-swarm-arriving|\.before-(move|restore)-\d{8}-\d{6}$")
-DATABASE_FILE = re.compile(r"PG_VERSION|ibdata1|WiredTiger|.*\.(sqlite3?|db-wal)")
 
 
 class Failure(Exception):
@@ -66,23 +68,24 @@ class Source:
     path: Path
     stack: str = ""
     users: list[User] = field(default_factory=list)
+    #: Whether it is a volume whose device is mounted at ``path`` only while a container uses it.
+    on_device: bool = False
+    #: The volumes that bind this path.
+    aliases: set[str] = field(default_factory=set)
+    #: Whether the variables or a label exclude the data.
+    is_excluded: bool = False
 
     @property
     def running(self) -> list[User]:
         """The containers that may write to the data now."""
         return [user for user in self.users if user.running]
 
-    @property
-    def is_excluded(self) -> bool:
-        """Whether the variables or a label exclude the data."""
-        names = [self.key, *(user.labels[SERVICE] for user in self.users)]
-        only = not os.environ["BACKUP_VOLUMES"] or _matches([self.key], "BACKUP_VOLUMES")
-        skipped = any(user.method == "skip" for user in self.running or self.users[:1])
-        return not only or skipped or _matches(names, "BACKUP_EXCLUDE")
-
-    def is_empty(self) -> bool:
-        """Return whether there is nothing to back up."""
-        return not (any(self.path.iterdir()) if self.path.is_dir() else self.path.stat().st_size)
+    def why_skipped(self) -> str:
+        """Return why there is nothing to back up, or ""."""
+        # The agent never mounts a device, because another node may have mounted the same one.
+        if self.on_device and self.path not in file_systems():
+            return "not mounted"
+        return "" if (any(self.path.iterdir()) if self.path.is_dir() else self.path.stat().st_size) else "empty"
 
     def identity(self) -> str:
         """Return the time of creation and the inode. They change if the data is created again."""
@@ -92,19 +95,13 @@ class Source:
         """Return the mount points of file servers below the data."""
         return {point for point, kind in file_systems().items() if kind in NOT_LOCAL and self.path in point.parents}
 
-    def measure(self) -> tuple[int, float, bool]:
-        """Return the disk usage, the time of the last change, and whether the data contains a database."""
-        used, changed, is_database, foreign, todo = 0, 0.0, False, self.foreign(), [self.path]
-        while todo:
-            with suppress(FileNotFoundError, NotADirectoryError):
-                found = (path := todo.pop()).lstat()
-                is_folder = stat.S_ISDIR(found.st_mode)
-                if is_folder:
-                    todo += (child for child in path.iterdir() if child not in foreign)
-                used += found.st_blocks * 512 // (1 if is_folder else found.st_nlink or 1)
-                changed = max(changed, found.st_ctime)
-                is_database = is_database or bool(DATABASE_FILE.fullmatch(path.name))
-        return used, changed, is_database
+
+@dataclass
+class Found:
+    """The data on this node, and the entries of each variable that match none of it."""
+
+    sources: list[Source]
+    unmatched: dict[str, list[str]]
 
 
 def file_systems() -> dict[Path, str]:
@@ -119,32 +116,57 @@ def is_local(path: str) -> bool:
     return next((table[one] for one in (Path(path), *Path(path).parents) if one in table), "") not in NOT_LOCAL
 
 
-def find(remembered: Iterable[str]) -> list[Source]:
+def find(remembered: Iterable[str]) -> Found:
     """Return the data of Docker stacks and tasks. ``remembered`` are the keys of data that a task used earlier."""
     volumes = {volume["Name"]: volume for volume in _inspect("volume")}
     found: dict[str, Source] = {}
 
     def add(name: str) -> Source | None:
         source = _of_volume(volumes[name]) if name in volumes else _of_path(name)
-        return found.setdefault(source.key, source) if source and not TEMPORARY.search(source.key) else None
+        if source is None or TEMPORARY.search(source.key):
+            return None
+        found.setdefault(source.key, source).aliases |= {name} & volumes.keys()
+        return found[source.key]
 
-    own: list[Source] = []
+    own, own_stack, services = set(), None, set()
     for container in _inspect("container", "--all", f"--filter=label={SERVICE}"):
         labels = container["Config"]["Labels"]
+        services.add(labels[SERVICE])
         mounts = [(mount, mount.get("Name") or mount["Source"]) for mount in container["Mounts"] if mount["RW"]]
         data = {mount["Destination"]: source for mount, name in mounts if (source := add(name))}
         if labels[SERVICE] == os.environ["SERVICE"]:  # its only data is the repository
-            own += data.values()
+            own, own_stack = own | {source.key for source in data.values()}, labels.get(STACK)
         for target, source in data.items():
             method = method_of(container, target, list(data))
             source.users.append(User(container["Id"], labels, container["State"]["Running"], target, method))
-    in_stacks = [name for name, volume in volumes.items() if STACK in (volume["Labels"] or {})]
-    requested = [
-        name for name in (*volumes, *os.environ["BACKUP_VOLUMES"].split()) if _matches([name], "BACKUP_VOLUMES")
-    ]
-    for name in (*remembered, *in_stacks, *requested):
+    # The unused volumes of the agent's own stack are former places of the repository.
+    in_stacks = [name for name, one in volumes.items() if (one["Labels"] or {}).get(STACK) not in (None, own_stack)]
+    for name in (*remembered, *in_stacks):
         add(name)
-    return [source for _, source in sorted(found.items()) if source not in own]
+    # A path that no service uses is known only from the variable, and may have a comma in its name.
+    written = filter(_of_path, os.environ["BACKUP_VOLUMES"].split())
+    wanted = variables.entries("BACKUP_VOLUMES", [*found, *volumes, *written])
+    for name in (*volumes, *wanted):
+        if variables.matches([name], wanted):
+            add(name)
+    return _select([source for key, source in sorted(found.items()) if key not in own], wanted, services)
+
+
+def _select(sources: list[Source], wanted: list[str], services: set[str]) -> Found:
+    data = {name for source in sources for name in (source.key, *source.aliases)}
+    unwanted = variables.entries("BACKUP_EXCLUDE", data | services)
+    for source in sources:
+        names, used_by = [source.key, *source.aliases], [user.labels[SERVICE] for user in source.users]
+        source.is_excluded = (
+            (bool(wanted) and not variables.matches(names, wanted))
+            or variables.matches([*names, *used_by], [*unwanted, *variables.entries("ALWAYS_EXCLUDE")])
+            or any(user.method == "skip" for user in source.running or source.users[:1])
+        )
+    unmatched = {
+        "BACKUP_VOLUMES": [entry for entry in wanted if not variables.matches(data, [entry])],
+        "BACKUP_EXCLUDE": [entry for entry in unwanted if not variables.matches(data | services, [entry])],
+    }
+    return Found(sources, unmatched)
 
 
 def method_of(container: dict[str, Any], target: str, targets: list[str]) -> str:
@@ -169,22 +191,24 @@ def method_of(container: dict[str, Any], target: str, targets: list[str]) -> str
 
 def _of_volume(volume: dict[str, Any]) -> Source | None:
     options = volume["Options"] or {}
+    kind, device = options.get("type", ""), options.get("device", "")
     if volume["Driver"] != "local":
         return None
-    if {"bind", "rbind"} & {*options.get("o", "").split(",")}:
-        return _of_path(options.get("device", ""))
-    if options.get("type") or options.get("device"):
+    if device and {"bind", "rbind"} & {*options.get("o", "").split(",")}:
+        return _of_path(f"/{device}")
+    if kind.removeprefix("fuse.") in NOT_LOCAL:
         return None
-    return Source(volume["Name"], Path(volume["Mountpoint"]).resolve(), (volume["Labels"] or {}).get(STACK, ""))
+    stack = (volume["Labels"] or {}).get(STACK, "")
+    return Source(volume["Name"], Path(volume["Mountpoint"]).resolve(), stack, on_device=bool(kind or device))
 
 
 def _of_path(name: str) -> Source | None:
-    path = Path(key := os.path.normpath(name))
+    path = Path(key := variables.normalized(name))
     in_tree = any(map(path.is_relative_to, SYSTEM_TREES)) and not path.is_relative_to("/run/media")
     if not path.is_absolute() or key in SYSTEM_PATHS or in_tree or not is_local(key):
         return None
     path = path.resolve()
-    return Source(key, path) if is_local(str(path)) and (path.is_dir() or path.is_file()) else None
+    return Source(key, path) if is_local(str(path)) and path.exists() else None
 
 
 def _inspect(kind: str, *filters: str) -> list[dict[str, Any]]:
@@ -193,7 +217,3 @@ def _inspect(kind: str, *filters: str) -> list[dict[str, Any]]:
     # If an object was removed meanwhile, the command fails but prints the others.
     done = subprocess.run(["docker", kind, "inspect", *names], capture_output=True, timeout=120, check=False)
     return list(json.loads(done.stdout))
-
-
-def _matches(names: list[str], variable: str) -> bool:
-    return any(fnmatch.fnmatchcase(name, pattern) for name in names for pattern in os.environ[variable].split())

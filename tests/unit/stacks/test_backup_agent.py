@@ -1,37 +1,17 @@
 """The decisions of the backup agent. tests/lab/recovery/test_volume_backups.py runs it with restic."""
 
-import importlib
 import json
-import shutil
 import subprocess
-import sys
 import time
-from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
-from proxmox_swarm.swarm.data import mounts
+from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.status import backups
+from proxmox_swarm.swarm.transfer.backups import reports
+from tests.unit.stacks.backup_node import FOLDER
 
-FOLDER = Path(__file__).parents[3] / "stacks/backup/agent"
 HOUR = 3600
-
-
-@pytest.fixture
-def agent(tmp_path, monkeypatch):
-    monkeypatch.syspath_prepend(shutil.copytree(FOLDER, tmp_path / "backup_volumes"))
-    modules = {file.stem: importlib.import_module(file.stem) for file in FOLDER.glob("*.py")}
-    monkeypatch.setattr(modules["report"], "METRICS", tmp_path / "metrics")
-    monkeypatch.setenv("BACKUP_AT", "02:00")
-    yield SimpleNamespace(**modules)
-    for name in modules:
-        del sys.modules[name]
-
-
-def test_the_agent_and_the_cli_classify_mounts_identically(agent):
-    assert (agent.sources.SYSTEM_PATHS, agent.sources.SYSTEM_TREES) == (mounts._SYSTEM_PATHS, mounts._SYSTEM_TREES)
-    assert mounts._NETWORK_FILE_SYSTEMS | {"tmpfs", "ramfs"} == agent.sources.NOT_LOCAL
 
 
 @pytest.mark.parametrize(
@@ -43,6 +23,7 @@ def test_the_agent_and_the_cli_classify_mounts_identically(agent):
         ("postgres:17", "/data/pg", "", ["/data"], "copy"),
         ("postgis/postgis", "/data/pg", "postgres", ["/data"], "postgres"),
         ("mariadb", "", "", ["/dumps", "/var/lib/mysql"], "copy"),
+        ("mysql:8.4", "", "", ["/var/lib/mysql"], "mysql"),
         ("linuxserver/mariadb", "", "", ["/config"], "copy"),
         ("mariadb", "", "pause", ["/var/lib/mysql"], "pause"),
     ],
@@ -80,11 +61,8 @@ def test_status_and_prometheus_see_a_late_backup_even_if_the_agent_hangs(agent):
     agent.report.Report(
         {'/a"b': entry("", last=HOUR), "cache": entry("", 0, "excluded"), "new": entry("", 5 * HOUR)}
     ).save()
-    report = json.loads(agent.report.FILE.read_text())
-    late = {
-        hour: [backup.key for backup in backups._entries(report, "n", hour * HOUR) if backups._fault(backup)]
-        for hour in (26, 28, 32)
-    }
+    entries = reports.read(json.loads(agent.report.FILE.read_text()), Service({})).entries
+    late = {hour: [one.key for one in entries if backups._fault(one, "n", hour * HOUR)] for hour in (26, 28, 32)}
     assert late == {26: [], 28: ['/a"b'], 32: ['/a"b', "new"]}
     assert f'data="/a\\"b"}} {27 * HOUR}\n' in agent.report.METRICS.read_text()
 

@@ -65,6 +65,12 @@ def backups(swarm, fleet):
     fleet.add(HOSTS)
     for name in HOSTS:
         fleet.ssh(name, "hostnamectl set-hostname raspberrypi")
+    # One engine stores its data elsewhere, as on a Raspberry Pi with an SSD.
+    fleet.ssh(
+        "ida",
+        "systemctl stop docker.socket docker; rm -r /var/lib/docker/volumes; mkdir -p /etc/docker; "
+        """echo '{"data-root": "/var/lib/docker/ssd"}' > /etc/docker/daemon.json; systemctl start docker""",
+    )
     swarm.run(
         "lab", "images", BUSYBOX, "restic/restic:0.20.0", STORE["services"]["s3"]["image"], timeout=IMAGE_BUILD_TIMEOUT
     )
@@ -124,6 +130,10 @@ def test_moved_data_continues_its_series(backups):
     run(backups, "volumes move shop_data --to berta")
     assert "berta: shop_data: saved" in run(backups, "volumes backup shop_data")
     assert backups.snapshots()[-1]["hostname"] == series
+    assert backups.fleet.ssh("ida", "ls -d /var/lib/docker/volumes /var/lib/docker/ssd/volumes; true").split() == [
+        "/var/lib/docker/ssd/volumes"
+    ]
+    assert {tuple(one["paths"]) for one in backups.snapshots() if one["hostname"] == series} == {(DATA,)}
 
 
 def test_one_node_of_a_global_service_gets_back_its_own_nested_folders_and_file(backups):
