@@ -42,6 +42,8 @@ class Backup:
     dump: str = ""
     target: str = ""
     owner: tuple[int, ...] = ()
+    #: Whether it has the files of a database that may have changed while they were read.
+    live: bool = False
 
     @property
     def when(self) -> str:
@@ -82,6 +84,7 @@ def read(snapshots: Iterable[Mapping[str, Any]], names: Mapping[str, str]) -> li
                 dump=tags.get("dump", ""),
                 target=tags.get("target", ""),
                 owner=tuple(int(part) for part in tags.get("owner", "").split("-") if part),
+                live="live" in tags,
             )
             found.append(backup)
     return sorted(found, key=lambda backup: backup.time)
