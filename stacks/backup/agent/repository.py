@@ -36,10 +36,6 @@ class Incomplete(Failure):
         self.snapshot = snapshot
 
 
-class TooSlow(Failure):
-    """restic was stopped at its timeout."""
-
-
 @dataclass(frozen=True)
 class Lock:
     """A lock that was taken or renewed at ``time``. The ``host`` of an agent is its node's ID."""
@@ -91,8 +87,7 @@ def restic(
         raise Incomplete("; ".join(errors[:2]), result["snapshot_id"])
     if code:
         late = [f"restic {words[0]} did not finish within {timeout} s"] if timeout and code == 137 else []
-        reason = "; ".join(dict.fromkeys([*late, *errors[:2], *errors[-1:]])) or f"restic exited with {code}"
-        raise TooSlow(reason) if late else Failure(reason)
+        raise Failure("; ".join(dict.fromkeys([*late, *errors[:2], *errors[-1:]])) or f"restic exited with {code}")
     return result
 
 

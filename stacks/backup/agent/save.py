@@ -15,7 +15,7 @@ import databases
 import sources
 from databases import Watch
 from report import FOLDER, MAX_AGE, Entry, Report
-from repository import UNFINISHED, Incomplete, TooSlow, restic
+from repository import UNFINISHED, Incomplete, restic
 from sources import LABEL, RECIPES, SERVICE, Failure, Source, User
 
 #: The seconds for which a service may be paused if its label asks for that.
@@ -98,7 +98,7 @@ class _Backup:
                 return result
             self.torn.append(parent := result["snapshot_id"])
         if running and sum(torn.values()) <= SHORT_PAUSE_BYTES:
-            with suppress(TooSlow):
+            with suppress(Failure):  # such as the timeout. A fault of the repository fails the last pass too.
                 result = self._copy(parent, timeout=SHORT_PAUSE, during=lambda: self._watched_pause(torn))
                 if not torn:
                     return result
@@ -189,7 +189,8 @@ def resume(report: Report) -> None:
 
 def _dump_command(user: User) -> list[str]:
     if user.method in RECIPES:
-        command = ["bash", "-c", (FOLDER / f"{user.method}.sh").read_text(), user.method, "dump"]
+        script = FOLDER / f"{'mysql' if user.method == 'mariadb' else user.method}.sh"
+        command = ["bash", "-c", script.read_text(), user.method, "dump"]
     else:
         command = ["sh", "-c", (FOLDER / "dump.sh").read_text(), "dump", user.labels[f"{LABEL}.dump"]]
     return ["chroot", "/host", "docker", "exec", user.id, *command]

@@ -34,7 +34,7 @@ MOUNTS = {
     "a bound system folder": (BIND | {"device": "/etc"}, False),
     "a folder": ("HERE/disk", True),
     "a file": ("HERE/disk/file", True),
-    "a folder on a disk below NFS": ("HERE/nfs/disk", True),
+    "a disk below NFS": ("HERE/nfs/disk", True),
     "a folder on mergerfs": ("HERE/pool", True),
     "a folder on NFS": ("HERE/nfs/db", False),
     "a folder on GlusterFS": ("HERE/gluster", False),

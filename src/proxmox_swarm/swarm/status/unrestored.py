@@ -46,12 +46,14 @@ def find(swarm: SwarmInfo, snapshot: Snapshot, reports: Sequence[Report]) -> Ite
     founded = _seconds(swarm.created_at)
     earlier = _left_behind([one for one in series if one.first < founded], snapshot, reports)
     earlier = {key: one for key, one in earlier.items() if not records.is_settled(swarm, key)}
+    # A report lists the repository as it was before that node's last backups.
+    known = {one.key for one in series} | {entry.key for report in reports for entry in report.entries if entry.last}
     stacks: dict[str, list[Service]] = {}
     for service in snapshot.services if earlier else ():
         if service not in agents.services(snapshot):
             stacks.setdefault(service.spec.stack, []).append(service)
     for stack, services in sorted(stacks.items()):
-        saved, needed = _saved(services, series), _saved([one for one in services if not is_anywhere(one.spec)], series)
+        saved, needed = _keys(services, known), _keys([one for one in services if not is_anywhere(one.spec)], known)
         if not (lacking := [earlier[key] for key in needed if key in earlier]):
             continue
         since = min(_seconds(service.created_at) for service in services)
@@ -63,9 +65,9 @@ def find(swarm: SwarmInfo, snapshot: Snapshot, reports: Sequence[Report]) -> Ite
             yield from (Unrestored(one.key, [one.key], one.id, since) for one in lacking)
 
 
-def _saved(services: Sequence[Service], series: Sequence[Series]) -> list[str]:
+def _keys(services: Sequence[Service], known: set[str]) -> list[str]:
     declared = {mount.key for service in services for mount in lasting_data(service.spec)}
-    return sorted({one.key for one in series if any(volume_names.may_expand_to(key, one.key) for key in declared)})
+    return sorted(key for key in known if any(volume_names.may_expand_to(one, key) for one in declared))
 
 
 def _left_behind(series: Sequence[Series], snapshot: Snapshot, reports: Sequence[Report]) -> dict[str, Series]:

@@ -160,16 +160,16 @@ def test_the_user_can_start_fresh(site):
 @pytest.mark.parametrize(
     ("found", "offered"),
     [
-        (lambda site: [series("db")], ["shop"]),
-        (lambda site: [series("db", NOW)], ["db"]),
-        (lambda site: [series("db"), series("files", NOW, first=NOW)], ["db"]),
+        (lambda site: [series("db"), series("files")], ["shop"]),
+        (lambda site: [series("db", NOW), series("files")], ["db", "files"]),
+        (lambda site: [series("db")], ["db"]),
         (lambda site: [series("db", NOW, first=START + 1)], []),
         (lambda site: [series("db", START - 5 * DAY), series("db", NOW, site.nodes["b"].id)], []),
         (lambda site: [series("db", copy="5-5")], []),
         (lambda site: [series("other")], []),
     ],
     ids=[
-        *("one volume of a stack", "the other cluster still runs", "the stack has new data too"),
+        *("a whole stack", "the other cluster still runs", "the stack has new data too"),
         *(
             "this cluster's lost node",
             "restored by an earlier release",
