@@ -17,3 +17,4 @@ secrets:
   backup_s3: {ask: 'An AWS credentials file for S3, or a private SSH key for SFTP; for NFS, enter [default]', lines: true}
 faults:
   - {lacks: backup-agent, problem: "it leaves out most data, and looks healthy while its backups fail"}
+  - {contains: 'backup-agent: "1"', problem: "it can save a running SQLite database as a corrupt file, and leaves out volumes on block devices"}

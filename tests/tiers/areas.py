@@ -279,11 +279,12 @@ AREAS = {
     "settings/rules/": JOURNEYS,
     "settings/schema/": [*JOURNEYS, UPGRADE],
     **{
-        path: ["lab/recovery/test_volume_backups", "lab/stacks/shipped/test_backup"]
+        path: ["lab/recovery/test_volume_backups", "lab/stacks/shipped/test_backup", "lab/recovery/test_usable_backups"]
         for path in ("swarm/transfer/backups/", "operations/stacks/backups", "cli/volume_backups", "plan/backups")
     },
     **{path: ["lab/recovery/test_status_effects"] for path in ("host/probes", "host/remote/probes")},
     "stacks/backup/": [
+        "lab/recovery/test_usable_backups",
         "lab/recovery/test_volume_backups",
         "lab/stacks/shipped/test_backup",
         "lab/stacks/shipped/test_postgres",

@@ -31,6 +31,13 @@ def backup_command(
         bool, typer.Option("--verify", help="Also restore the backups into scratch space, and check them.")
     ] = False,
     listing: Annotated[bool, typer.Option("--list", help="List the backups instead of making one.")] = False,
+    start_fresh: Annotated[
+        bool,
+        typer.Option(
+            "--start-fresh",
+            help="Make no backup, and stop `status` from offering an earlier cluster's backups of this data. They are kept.",
+        ),
+    ] = False,
     as_json: JsonOption = False,
     stack: StackOption = DEFAULT_STACK,
 ) -> None:
@@ -42,7 +49,12 @@ def backup_command(
 
     if (verify and listing) or (as_json and not listing):
         raise typer.BadParameter("use either --verify or --list, and --json only with --list")
+    if start_fresh and (verify or listing or not names):
+        raise typer.BadParameter("--start-fresh needs a name, and cannot be combined with --verify or --list")
     enter_stack(stack)
+    if start_fresh:
+        backups.start_fresh(stack, Path.cwd(), names or [], say)
+        return
     if not listing:
         backups.back_up(stack, Path.cwd(), names or [], say, verify=verify)
         return

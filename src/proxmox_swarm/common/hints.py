@@ -31,7 +31,7 @@ _STACK = "PROXMOX_SWARM_HINT_STACK"
 #: A quoted command that works on one Pulumi stack, and does not name it.
 _WITHOUT_STACK = re.compile(
     rf"`{PROGRAM} (?![^`]*--stack)"
-    r"((?:forget-host|recover|restore|secret|setup|stacks|start|status|undrain|unlock|up|volumes)\b[^`]*)`"
+    r"((?:forget-host|recover|restore|secret|setup|shell|stacks|start|status|undrain|unlock|up|volumes)\b[^`]*)`"
 )
 #: How messages suggest a retry. The code that raises an error does not know which command is running.
 _UP_AGAIN = "`up` again"
@@ -143,6 +143,9 @@ def after_rename(stack: str) -> str:
 
 def command(stack: str, *words: str) -> str:
     """Return a ``proxmox-swarm`` command for a Pulumi stack."""
+    own, dashes, other = " ".join(words).partition(" -- ")
+    if dashes:  # What follows belongs to another program.
+        return f"{command(stack, own)}{dashes}{other}"
     if stack == LAB:
         other_default = os.environ.get(default_stack.VARIABLE, LAB) != LAB or default_stack.set_up()
         is_named = other_default or _current_stack() not in ("", LAB)

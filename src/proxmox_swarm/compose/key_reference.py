@@ -197,7 +197,12 @@ _NETWORK = (
 )
 _VOLUME = (
     _row("external labels name", _SUPPORTED),
-    _row("driver driver_opts", _SUPPORTED, "Docker cannot change an existing volume, so a change needs a new name."),
+    _row(
+        "driver driver_opts",
+        _SUPPORTED,
+        "Docker cannot change an existing volume, so a change needs a new name. With `x-name-by-options: true`, the "
+        "volume's `name` gets a digest of its options.",
+    ),
     _EXTERNAL_NAME,
 )
 _FROM_VARIABLE = _row("environment", _TRANSLATED, "The content is the value of that [variable](compose.md#variables).")

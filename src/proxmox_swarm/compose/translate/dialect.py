@@ -5,6 +5,7 @@ Keys that the Docker CLI handles are left unchanged.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from collections.abc import Mapping
@@ -27,6 +28,9 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 #: The label that carries the inline content of a secret or config through the CLI.
 CONTENT_LABEL = "proxmox-swarm.content"
 
+#: The extension that adds a digest of a volume's ``driver_opts`` to its ``name``, which interpolation cannot do.
+NAME_BY_OPTIONS = "x-name-by-options"
+
 #: Mappings whose keys are chosen by the user, so an ``x-`` key in them is not an extension.
 _USER_MAPPINGS = frozenset({"environment", "labels", "options", "driver_opts", "sysctls", "networks", "ulimits"})
 #: The name that a node reports for each ``platform``.
@@ -45,7 +49,7 @@ def translate(resolved: Table, sources: Sources, report: Report) -> tuple[Table,
     tree = tree.with_tables("services", {name: _service(name, body, work) for name, body in tree.tables("services")})
     for kind in OBJECT_KINDS:
         tree = tree.map_tables(kind, lambda declared: _object(declared, report))
-    return typed(tree, report), work
+    return typed(tree.map_tables("volumes", _named_by_options), report), work
 
 
 def as_literal(text: str) -> str:
@@ -202,6 +206,15 @@ def _object(declared: Table, report: Report) -> Table:
         return declared
     declared = declared.with_default(("labels", CONTENT_LABEL), Scalar(text.text, text.place))
     return declared.without("content").updated({"file": Scalar("/dev/null", text.place)})
+
+
+def _named_by_options(volume: Table) -> Table:
+    options, name = volume.table("driver_opts"), volume.entries.get("name")
+    texts = [f"{key}={options.text(key)}" for key in sorted(options.entries) if options.text(key)]
+    if not (volume.flag(NAME_BY_OPTIONS) and texts and is_text(name)):
+        return volume
+    digest = hashlib.sha256("\0".join(texts).encode()).hexdigest()[:8]
+    return volume.updated({"name": Scalar(f"{name.text}_{digest}", name.place)})
 
 
 def _without_extensions(table: Table) -> Table:

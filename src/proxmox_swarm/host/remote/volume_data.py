@@ -13,7 +13,8 @@
 - ``install``: install the staged copy without a check. Result: ``kept``, whether there was previous data.
 - ``clear``: remove the staging directory.
 
-The previous data is kept under its name plus the suffix ``aside``, and is deleted if that is "".
+The previous data is kept under its name plus the suffix ``aside``, and is deleted if that is "". For a volume on a block
+device, ``measure`` and ``install`` also get ``device``, the arguments of ``mount``.
 
 A service starts with whatever its volume contains, and creates an empty volume if there is none. The staging directory is
 therefore renamed only when all data is on disk; an interrupted copy never appears under the volume's name.
@@ -242,12 +243,44 @@ def has_content(data: Path) -> bool:
     return data.exists() and (any(data.iterdir()) if data.is_dir() else data.stat().st_size > 0)
 
 
-def install(staged: Path, data: Path, volume: str, aside: str, labels: dict[str, str]) -> None:
-    """Replace the data with the staged copy, if there is one."""
+def begin_install(volume: str) -> None:
+    """Check that no container uses the volume, and make this process finish its work."""
     for name in (signal.SIGHUP, signal.SIGTERM):
         signal.signal(name, signal.SIG_IGN)  # finish even if the SSH session ends
     if volume and (users := docker("ps", "--filter", f"volume={volume}", "--format", "{{.Names}}").split()):
         raise SystemExit(f"the volume is in use by a container that started during the copy: {', '.join(users)}")
+
+
+def install_on_device(staged: Path, data: Path, aside: str, device: list[str]) -> bool:
+    """Replace a device's files with the staged copy, after they were copied to a volume. Return whether it had any."""
+    begin_install(data.parent.name)
+    point = Path(tempfile.mkdtemp(dir="/run"))  # not in the staging directory, which the next run deletes
+    try:
+        must("mount", *device, "--target", str(point))
+        disk = os.statvfs(point)
+        room = disk.f_bfree * disk.f_frsize + measure(point, contents=False)["used"]
+        if (needed := measure(staged / DATA, contents=False)["used"]) > room:
+            raise SystemExit(f"the copy needs {needed >> 20} MiB, but the device holds only {room >> 20} MiB")
+        if has_files := has_content(point):
+            must("cp", "--archive", "--no-target-directory", str(point), str(staged / "previous"), timeout=None)
+            kept = Path(f"{data.parent}{aside}", DATA)
+            kept.parent.mkdir(mode=0o701)
+            (staged / "previous").rename(kept)
+            register(kept, {})
+            os.sync()
+        must("find", str(point), "-mindepth", "1", "-delete", timeout=None)
+        must("cp", "--archive", "--no-target-directory", str(staged / DATA), str(point), timeout=None)
+        os.sync()
+    finally:
+        run("umount", str(point), timeout=None)
+        point.rmdir()
+    clear(staged)
+    return has_files
+
+
+def install(staged: Path, data: Path, volume: str, aside: str, labels: dict[str, str]) -> None:
+    """Replace the data with the staged copy, if there is one."""
+    begin_install(volume)
     if (staged / DATA).exists():
         os.sync()
         data.parent.mkdir(mode=0o701, exist_ok=True)
@@ -267,6 +300,11 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
     do, volume = args["do"], args["volume"]
     data = Path(args["path"]) if volume else Path(args["path"]).resolve()
     staged = Path(f"{data.parent if volume else data}{STAGING_SUFFIX}")
+    if do == "measure" and args.get(
+        "device"
+    ):  # dockerd's own disk gets the staged copy, and a copy of the present data.
+        beside = describe(staged, staged, contents=False)
+        return {**beside, "free": max(0, beside["free"] - measure(data, contents=False)["used"])}
     if do == "measure":
         return describe(data.resolve(), staged, contents=args["contents"])
     if do == "clear" and not staged.exists():
@@ -286,6 +324,8 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
         elif do == "install":
             if not (staged / DATA).exists():
                 raise SystemExit("another command has removed the prepared copy")
+            if args.get("device"):
+                return {"kept": install_on_device(staged, data, args["aside"], args["device"])}
             kept = has_content(data)
             install(staged, data, volume, args["aside"], args["labels"])
             return {"kept": kept}

@@ -30,6 +30,11 @@ def back_up(stack: str, project: Path, names: Sequence[str], say: Say, *, verify
         raise CommandError("\n".join(map(str, failures)))
 
 
+def start_fresh(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
+    """Keep the present data instead of an earlier cluster's backups. Raises CommandError, OperationError."""
+    run.start_fresh(*_open(stack, project, names, say))
+
+
 def list_backups(stack: str, project: Path, names: Sequence[str], say: Say) -> list[Backup]:
     """Return the backups of the named data, or all, by name and time. Raises CommandError, OperationError."""
     _, agents, keys = _open(stack, project, names, say)

@@ -179,7 +179,7 @@ def _with_probes(status: Status, view: _Lists, first: Round, *, thorough: bool) 
         found = effects.examine(first, lambda: Snapshot.read(view.engine), view.swarm.data_path_port, thorough=thorough)
     except OperationError as error:
         found = effects.Effects(notes=[f"the probes of the tasks were interrupted: {_first_line(error)}"])
-    failing, notes = backups.examine(first, homes.of_swarm(view.swarm))
+    failing, notes = backups.examine(first, view.swarm)
     services = []
     for service in view.services:
         own = [problem for problem in found.problems if (problem.kind, problem.subject) == ("service", service.name)]

@@ -30,6 +30,8 @@ class DataPath:
     node: Target
     path: str
     volume: str = ""
+    #: The arguments of ``mount``, for a volume whose device dockerd mounts at the path only while a container uses it.
+    device: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         return self.volume or self.path
@@ -131,7 +133,7 @@ class SshVolumeData:
 
 
 def _run(data: DataPath, do: str, description: str, **more: object) -> dict[str, Any]:
-    args = {"do": do, "path": data.path, "volume": data.volume, **more}
+    args = {"do": do, "path": data.path, "volume": data.volume, "device": data.device, **more}
     with connect(data.node, CONNECT_TIMEOUT) as host:
         found: dict[str, Any] = run_script(host, "volume_data", args, what=description, timeout=READ_TIMEOUT)
     return found

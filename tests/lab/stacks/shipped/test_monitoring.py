@@ -34,7 +34,7 @@ def swarm(clusters: ClusterFactory) -> Project:
         stacks={
             "monitoring": {"env": {"GRAFANA_REPLICAS": "0", "ENGINE_PORT": "9323"}},
             # Without a mount, only the node that creates this repository has it.
-            "backup": {"env": {"BACKUP_REPOSITORY": "/repository", "BACKUP_VOLUMES": "none"}},
+            "backup": {"env": {"BACKUP_REPOSITORY": "/repository", "BACKUP_EXCLUDE": "*"}},
         },
     )
 

@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.engine.service_view import STACK, Service
 from proxmox_swarm.swarm.objects import labels
 from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import previous_version
-from proxmox_swarm.swarm.transfer.backups import selection
+from proxmox_swarm.swarm.transfer.backups import destination, records, selection
 from proxmox_swarm.swarm.transfer.backups.agents import Agents
 from proxmox_swarm.swarm.transfer.backups.selection import Part, Restore
 from proxmox_swarm.swarm.transfer.backups.staging import Staging, lack_of_space
@@ -69,6 +69,7 @@ def restore(
             )
             raise
         cleanup.pop_all()
+    records.restored(cluster, (staging.backup for node in nodes for staging in node.stagings.values()))
     for staging in (staging for node in nodes for staging in node.stagings.values()):
         staging.agent.adopt(cluster.mount(staging.backup.key, staging.path.node.node).key, staging.backup)
     if down := users.wait(cluster, [service for service in services if service.spec.replicas], "", request.timeout):
@@ -90,7 +91,7 @@ class _OnNode:
         self.services = [one for one in users.using(cluster.before, self.group) if self._uses_this_copy(one)]
         self.stagings = {
             part.home.key: Staging(
-                cluster, agent, part.backup, data_checks.locate(cluster, part.home.key, agent.host)[0], data
+                cluster, agent, part.backup, destination.of(cluster, part.home.key, agent.host), data
             )
             for part in parts
             if part.backup
