@@ -3,6 +3,9 @@
 Like `git pull` and `make up`, this keeps the environment, settings, state and running lab. Everything is removed
 afterwards. ``--from`` chooses one release (default: each in turn). ``--keep`` leaves the folder with everything running.
 
+There are two parts, each with its own lab: `cluster` is in this module, and `backups` in :mod:`backups`. ``--part``
+chooses one.
+
 Before the first `up` of the current code, `deploy` changes one Docker stack.
 
 Released labs name disks as Proxmox VE 8.4 does and the current lab as version 9 does, so the final lab restart is a
@@ -14,179 +17,27 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import shlex
 import shutil
 import signal
-import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from tests.upgrade import database
+from tests.upgrade import backups, database
 from tests.upgrade.compare import ADDED, unintended
-from tests.upgrade.released import EARLY, RELEASES, ROOT, WITHOUT_HOMES, Unavailable, environment, unpack
+from tests.upgrade.released import EARLY, RELEASES, WITHOUT_HOMES, Unavailable, unpack
+from tests.upgrade.site import Failed, ReleasedProject
 
-COMMAND_TIMEOUT = 3600.0  # a new machine has to build tools and images first
-SETTLE_TIMEOUT = 120.0
 #: Excluded from one run, with the released flag.
 EXCLUDED_NODE = "swarmpit-mgmt"
-MANAGER_SCRIPT = """
-services=$(docker service ls -q)
-docker node inspect $(docker node ls -q) --format 'node {{.Description.Hostname}} {{.ID}}'
-docker service inspect $services --format 'service {{.Spec.Name}} {{.Version.Index}}'
-docker service ps --no-trunc --filter desired-state=running --format 'task {{.Name}}@{{.Node}} {{.ID}}' $services
-"""
-NODE_SCRIPT = """
-docker ps -q | xargs -r docker inspect --format 'container {{.Name}} {{.Id}} {{.State.StartedAt}}'
-echo engine $(hostname) $(systemctl show docker --property ActiveEnterTimestampMonotonic --value)
-"""
-
 #: A node with a data disk, and a file in one of its volumes.
 WITH_DISK = "192.168.4.40"
 FILE = "$(docker volume inspect upgrade --format '{{.Mountpoint}}')/file"
 BY_ID = "scsi-0QEMU_QEMU_HARDDISK_"
 #: The Docker stack that `deploy` changes, and its service.
 PAGE, PAGE_SERVICE = "page", "page_web"
-
-
-class Failed(Exception):
-    """An upgrade check failed."""
-
-
-class ReleasedProject:
-    """A user's project with a running lab."""
-
-    def __init__(self, folder: Path, revision: str) -> None:
-        self.revision = revision
-        self.project = folder / "project"
-        self.lab = folder / "lab"
-        self._log = folder / "log"
-        self._started = time.monotonic()
-
-    def report(self, text: str) -> None:
-        """Print a progress message with the elapsed time."""
-        print(f"{time.monotonic() - self._started:5.0f} s  {text}", flush=True)
-
-    def run(self, *argv: str, check: bool = True) -> str:
-        """Run a command in the project folder and return its standard output."""
-        started = time.monotonic()
-        done = subprocess.run(
-            argv,
-            cwd=self.project,
-            env=environment(self.project, self.lab),
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=COMMAND_TIMEOUT,
-            check=False,
-        )
-        with self._log.open("a") as log:
-            took = f"{time.monotonic() - started:.0f} s, exit status {done.returncode}"
-            log.write(f"$ {shlex.join(argv)}   # {took}\n{done.stdout}{done.stderr}\n")
-        if check and done.returncode != 0:
-            raise Failed(f"`{shlex.join(argv)}` ended with {done.returncode}:\n{done.stdout}{done.stderr}")
-        return done.stdout
-
-    def step(self, *argv: str) -> str:
-        """Run a command and report its duration."""
-        started = time.monotonic()
-        printed = self.run(*argv)
-        self.report(f"{shlex.join(argv)} ({time.monotonic() - started:.0f} s)")
-        return printed
-
-    def eventually(self, attempt: Callable[[], str]) -> str:
-        """Repeat a command until it succeeds: after a cold start, machines and then containers start one by one."""
-        end = time.monotonic() + SETTLE_TIMEOUT
-        while True:
-            try:
-                return attempt()
-            except Failed:
-                if time.monotonic() > end:
-                    raise
-                time.sleep(2)
-
-    def state(self) -> dict[str, dict[str, Any]]:
-        """The stack's resources by URN."""
-        exported = json.loads(
-            self.run("lab", "exec", "--", "pulumi", "stack", "export", "--stack", "lab"), object_hook=_without_secret
-        )
-        # Providers are Pulumi's own bookkeeping: nothing runs for them.
-        return {r["urn"]: r for r in exported["deployment"]["resources"] if not r["type"].startswith("pulumi:prov")}
-
-    @cached_property
-    def nodes(self) -> dict[str, dict[str, Any]]:
-        """The stack's output `nodes`, by name."""
-        listed = self.run("lab", "exec", "--", "pulumi", "stack", "output", "nodes", "--json", "--stack", "lab")
-        return {node["name"]: node for node in json.loads(listed)}
-
-    def manager(self, other_than: str = "") -> str:
-        """Return the address of a manager."""
-        return next(n["address"] for name, n in self.nodes.items() if n["role"] == "manager" and name != other_than)
-
-    def specs(self) -> dict[str, dict[str, Any]]:
-        """Return the specs of all nodes and services, by kind and name."""
-        nodes, services = (
-            json.loads(self.ssh(self.manager(), f"docker {kind} inspect $(docker {kind} ls -q)"))
-            for kind in ("node", "service")
-        )
-        return {
-            "node": {node["Description"]["Hostname"]: node["Spec"] for node in nodes},
-            "service": {service["Spec"]["Name"]: service["Spec"] for service in services},
-        }
-
-    def running(self) -> dict[str, str]:
-        """Return the running objects that the engines report, each with a value that changes on restart."""
-        outputs = [self.ssh(self.manager(), MANAGER_SCRIPT)]
-        outputs += [self.ssh(node["address"], NODE_SCRIPT) for node in self.nodes.values()]
-        found = {}
-        for line in filter(None, "\n".join(outputs).splitlines()):
-            kind, name, mark = line.split(maxsplit=2)
-            found[f"{kind} {name}"] = mark
-        return found
-
-    def ssh(self, address: str, script: str) -> str:
-        """Run a script on a node as root."""
-        return self.run("lab", "exec", "--", "ssh", f"ansible@{address}", "sudo", "-n", "sh", "-c", shlex.quote(script))
-
-    def pull(self) -> None:
-        """Replace the released files with the current ones, as `git pull` does. Untracked files are kept."""
-
-        def tracked(*words: str) -> set[str]:
-            listed = subprocess.run(["git", *words, "-z"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
-            return {name for name in listed.split("\0") if name}
-
-        current = {name for name in tracked("ls-files") if os.path.lexists(ROOT / name)}
-        for name in sorted(tracked("ls-tree", "-r", "--name-only", self.revision) - current):
-            (self.project / name).unlink()
-            for parent in (self.project / name).parents:
-                if parent == self.project or any(parent.iterdir()):
-                    break
-                parent.rmdir()
-        for name in current:
-            source, target = ROOT / name, self.project / name
-            if not os.path.lexists(target) or target.is_symlink() or target.read_bytes() != source.read_bytes():
-                target.parent.mkdir(parents=True, exist_ok=True)
-                target.unlink(missing_ok=True)
-                shutil.copy(source, target, follow_symlinks=False)
-
-    def tear_down(self) -> None:
-        """Remove the lab. Fall back to the released code if the current code fails."""
-        if not self.lab.exists():
-            return
-        try:
-            self.run("lab", "down", "--purge")
-        except (Failed, OSError, subprocess.TimeoutExpired):
-            unpack(self.project, self.revision)
-            self.run("lab", "down", "--purge")
-
-
-def _without_secret(value: dict[str, Any]) -> Any:
-    """Mask a secret, because its ciphertext changes each time the state is written."""
-    return "a secret" if "ciphertext" in value else value
 
 
 def changed(before: Mapping[str, dict[str, Any]], after: Mapping[str, dict[str, Any]]) -> dict[str, list[str]]:
@@ -234,8 +85,6 @@ def check_deploy(site: ReleasedProject, running: Mapping[str, str]) -> None:
 
 def bring_up(site: ReleasedProject) -> None:
     """Deploy a lab with the released code."""
-    unpack(site.project, site.revision)
-    site.step("make", "--silent", "venv")
     declare(site, "released")
     site.step("make", "--silent", "up", *([] if site.revision in EARLY else ["PVE=8.4"]))
 
@@ -282,7 +131,8 @@ def check_outage(site: ReleasedProject, home: str) -> None:
 
 
 def take_over(site: ReleasedProject) -> str:
-    """Upgrade the running lab to the current code and return a summary. Raises Failed."""
+    """Deploy a lab, upgrade it to the current code and return a summary. Raises Failed."""
+    bring_up(site)
     site.ssh(WITH_DISK, f"docker volume create upgrade && echo kept > {FILE} && sync")
     check_volume(site, "data-4700")
     resources, running = site.state(), site.running()
@@ -362,25 +212,39 @@ def _format_counts(running: Mapping[str, str]) -> str:
     return ", ".join(f"{kinds.count(kind)} {kind}s" for kind in dict.fromkeys(kinds))
 
 
+#: The releases and the test of each part.
+PARTS = {"backups": (backups.RELEASES, backups.restore_after_upgrade), "cluster": (RELEASES, take_over)}
+
+
 def main() -> int:
     """Run the upgrade tests and return the exit status."""
     parser = argparse.ArgumentParser(prog="make test-upgrade", description=__doc__)
     parser.add_argument("--keep", action="store_true", help="leave everything as it is at the end")
     parser.add_argument("--from", dest="release", choices=RELEASES, help="the release to start from (default: each)")
+    parser.add_argument("--part", choices=PARTS, help="the part to run (default: each)")
     options = parser.parse_args()
     if os.geteuid() != 0:
         sys.exit("error: the lab needs root to create machines and networks")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that the cleanup runs
-    return max(upgrade(release, keep=options.keep) for release in ([options.release] if options.release else RELEASES))
+    chosen = [
+        (release, test)
+        for release in RELEASES
+        for part, (releases, test) in PARTS.items()
+        if release in releases and options.release in (None, release) and options.part in (None, part)
+    ]
+    if not chosen:
+        parser.error(f"the part {options.part} does not apply to {options.release}")
+    return max(upgrade(release, test, keep=options.keep) for release, test in chosen)
 
 
-def upgrade(release: str, *, keep: bool) -> int:
-    """Test the upgrade from one release and return the exit status."""
+def upgrade(release: str, test: Callable[[ReleasedProject], str], *, keep: bool) -> int:
+    """Run one part for one release and return the exit status."""
     folder = Path(tempfile.mkdtemp(prefix="proxmox-swarm-upgrade-", dir="/var/tmp"))
     site = ReleasedProject(folder, release)
     try:
-        bring_up(site)
-        print(take_over(site))
+        unpack(site.project, site.revision)
+        site.step("make", "--silent", "venv")
+        print(test(site))
     except Unavailable as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
