@@ -9,9 +9,9 @@ dependent:
   - variable: BACKUP_REPOSITORY
     prefix: /repository
     env:
-      BACKUP_MOUNT_TYPE: The type of the file system, such as nfs4
+      BACKUP_MOUNT_TYPE: The type of the file system, such as nfs
       BACKUP_MOUNT_DEVICE: The NFS export, such as :/swarm
-      BACKUP_MOUNT_OPTIONS: The mount options, such as addr=nas
+      BACKUP_MOUNT_OPTIONS: The mount options, such as addr=nas,nfsvers=4
 secrets:
   backup_password: {ask: The repository's password. Keep a copy outside the cluster}
   backup_s3: {ask: 'An AWS credentials file for S3, or a private SSH key for SFTP; for NFS, enter [default]', lines: true}

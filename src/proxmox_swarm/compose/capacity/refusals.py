@@ -15,6 +15,7 @@ from typing import Any
 
 from proxmox_swarm.compose.capacity import placeholders
 from proxmox_swarm.compose.capacity.constraints import NANO, explain_invalid, names
+from proxmox_swarm.compose.volume_options import unmountable
 from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.data.backup_labels import backup_objections
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
@@ -173,6 +174,7 @@ _RULES: tuple[Callable[[ServiceSpec], Iterator[str]], ...] = (
     _too_small,
     _invalid_failure_ratio,
     _mounts,
+    unmountable,
     _duplicate_file_targets,
     _routing_mesh,
     _constraints,

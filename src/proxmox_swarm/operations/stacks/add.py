@@ -47,6 +47,7 @@ def add(stack: str, project: Path, names: Sequence[str], answers: Answers, say: 
         keys[1]: body for keys, body in found.settings.items() if keys[:-1] == ("stacks",) and isinstance(body, dict)
     }
     added: list[StackSpec] = []
+    specs: dict[str, StackSpec] = {}
     if answers.data_folders and not new:
         raise CommandError(
             f"--data applies only to a new stack. Add the folder to stacks.NAME.dataFolders in {file.name}"
@@ -56,11 +57,12 @@ def add(stack: str, project: Path, names: Sequence[str], answers: Answers, say: 
             for entry in new.values():
                 entry[_DATA] = list(answers.data_folders)
             try:
-                added = _check(project, _settings_with(found, file, stack), new)
+                specs = _check(project, _settings_with(found, file, stack), new)
             except CommandError as error:
                 raise Invalid(
                     f"nothing was added: with {', '.join(found.stacks)}, `up` would reject the project", str(error)
                 ) from None
+            added = [specs[name] for name in new]
             _record_data_folders(added, new, answers.data_folders)
             _write(found, file, stack, say)
     for name in sorted(answers.secrets.keys() & settings.secrets.keys()):
@@ -70,6 +72,8 @@ def add(stack: str, project: Path, names: Sequence[str], answers: Answers, say: 
             say(f"note      {translation}")
         for warning in (*spec.warnings, *warnings_in(deployed.examine(spec, {}))):
             say(f"warning   {warning}")
+    for warning in warnings_in(checks.unmatched_entries(specs.values())):
+        say(f"warning   {warning}")
     _report(found, names, file, stack, say)
 
 
@@ -93,13 +97,13 @@ def _settings_with(found: Addition, file: Path, stack: str) -> Settings:
         return read_settings(file.parent, stack, copy)
 
 
-def _check(project: Path, settings: Settings, new: Collection[str]) -> list[StackSpec]:
-    """Run the preview's checks that need no cluster: Compose files, ports, placement and policy. Return the new stacks."""
+def _check(project: Path, settings: Settings, new: Collection[str]) -> dict[str, StackSpec]:
+    """Run the preview's checks that need no cluster: Compose files, ports, placement and policy. Return all stacks."""
     specs = read_compose_files(project, settings)
     findings = [finding for name in new for finding in deployed.examine(specs[name], {})]
     if objections := refusals_in([*findings, *checks.examine(settings, specs, declared_nodes(settings))]):
         raise CommandError("\n".join(objections))
-    return [specs[name] for name in new]
+    return specs
 
 
 def _record_data_folders(

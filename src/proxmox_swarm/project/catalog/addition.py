@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from proxmox_swarm.common import hints, shipped
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.compose import env_files
+from proxmox_swarm.compose.shipped.stacks import copied_in
 from proxmox_swarm.project.catalog import files, own_folder
 from proxmox_swarm.project.catalog.needs import Needs, Node, Secret, shipped_stacks
 from proxmox_swarm.settings import Settings
@@ -31,6 +32,8 @@ class Question:
     text: str
     choices: tuple[str, ...] = ()
     secret: Secret | None = None
+    #: Returns the reason why a shipped stack cannot use an answer, or "".
+    check: Callable[[str], str] = field(default=lambda _: "", compare=False)
 
     def __str__(self) -> str:
         return self.text + (f" ({', '.join(self.choices)})" if self.choices else "")
@@ -43,7 +46,7 @@ class Question:
             return f"{answer!r} is not one of {', '.join(self.choices)}"
         if self.secret and len(answer) < self.secret.min_length:
             return f"the value must have at least {counted(self.secret.min_length, 'character')}"
-        return ""
+        return self.check(answer)
 
 
 @dataclass(frozen=True)
@@ -100,6 +103,8 @@ class _Planner:
         self._env = dict(answers.env)
         self._missing: dict[str, Question] = {}
         self._errors: list[str] = []
+        #: The stack whose questions are being asked.
+        self._current = ""
 
     def plan(self, names: Sequence[str]) -> Addition:
         stacks: dict[str, Needs] = {}
@@ -109,6 +114,7 @@ class _Planner:
         self._check_options(stacks, variables)
         for name, needs in stacks.items():
             if not self._is_complete(name):
+                self._current = name
                 self._result.stacks.append(name)
                 self._result.shipped += [name] if needs.summary else []
                 self._add_files(name, needs)
@@ -170,6 +176,10 @@ class _Planner:
             for name in sorted(given.keys() - accepted):
                 hint = did_you_mean(name, accepted) or f"Accepted names: {', '.join(sorted(accepted)) or 'none'}"
                 self._errors.append(f"--{option} {name}: not used by {', '.join(stacks)}. {hint}")
+        for name in stacks:
+            for variable in sorted(self._env.keys() & variables[name]):
+                if objection := self._objection(name, variable, self._env, fields=False):
+                    self._errors.append(f"--env {variable}: {objection}")
         for name in sorted(stacks.keys() & self._settings.stacks.keys()):
             env = self._settings.stacks[name].env
             for variable in sorted(self._env.keys() & variables[name]):
@@ -182,6 +192,14 @@ class _Planner:
             if all(self._is_complete(stack) for stack, needs in stacks.items() if name in needs.secrets):
                 command = hints.command(self._settings.stack, "secret", "set", name)
                 self._errors.append(f"--secret {name}: the stack that uses it is already declared. Run `{command}`")
+
+    def _objection(self, stack: str, variable: str, values: Mapping[str, str], *, fields: bool = True) -> str:
+        """Return why a shipped stack cannot use a value, or "". Without ``fields``, the Compose reader judges those."""
+        for copy in copied_in(self._text(stack)).values():
+            kind, why = copy.kind(variable, values), copy.objection(variable, values)
+            if why and (fields or not kind.is_field):
+                return kind.problem(why).line("")
+        return ""
 
     def _add_files(self, name: str, needs: Needs) -> None:
         if self._compose_file(name).exists():
@@ -248,6 +266,11 @@ class _Planner:
 
     def _fill(self, values: dict[str, str], question: Question) -> str:
         """Return the answer, and add a prompted answer to ``values``. Record a missing or invalid answer and return ""."""
+        if not question.secret:
+            name = question.name
+            question = replace(
+                question, check=lambda text: self._objection(self._current, name, {**values, name: text})
+            )
         if question.name not in values:
             if self._answers.ask is None or self._errors:
                 self._missing[question.name] = question

@@ -10,10 +10,12 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
+from proxmox_swarm.cli import stacks_add
 from proxmox_swarm.cli.main import app
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import add as operation
+from proxmox_swarm.operations.stacks.deploy import deploy
 from proxmox_swarm.project import new_project
 from proxmox_swarm.project.catalog.addition import Answers, Incomplete
 from proxmox_swarm.project.catalog.needs import shipped_stacks
@@ -27,6 +29,8 @@ TRAEFIK = {
     "env": {"DOMAINS": "a.example,*.a.example", "DNS_PROVIDER": "cloudflare"},
     "secrets": {"dns_credentials": "TOKEN=private\n"},
 }
+TARGETS = {"BACKUP_SFTP_HOST_KEY": KEY, "BACKUP_MOUNT_TYPE": "nfs", "BACKUP_MOUNT_DEVICE": ":/swarm"}
+TARGETS |= {"BACKUP_MOUNT_OPTIONS": "addr=nas,nfsvers=4"}
 STORAGE = {("networks", "storage"): {"vlan": 12, "subnet": "192.168.12.0/24"}}
 STORAGE |= {("pools", "manager", "networks"): ["main", "storage"], ("pools", "manager", "data"): 20}
 
@@ -83,7 +87,7 @@ def project(tmp_path, monkeypatch):
 def answer(question):
     if question.name.startswith("ADDRESS_"):
         return f"192.168.4.{29 + int(question.name[-1])}"
-    return question.choices[0] if question.choices else "/an/answer/long/enough"
+    return question.choices[0] if question.choices else TRAEFIK["env"].get(question.name, "/an/answer/long/enough")
 
 
 def test_every_compose_file_in_stacks_is_listed():
@@ -271,9 +275,46 @@ def test_backup_asks_for_the_variables_of_its_target(project, repository, needed
     if needed:
         error = project.refused(Incomplete, "backup", env={"BACKUP_REPOSITORY": repository}, secrets=secrets)
         assert error.missing == needed
-    answers = {"BACKUP_REPOSITORY": repository, **dict.fromkeys(needed, "answer")}
+    answers = {"BACKUP_REPOSITORY": repository, **{name: TARGETS[name] for name in needed}}
     settings = project.add("backup", secrets=secrets, ask=lambda question: answers[question.name])
     assert settings.stacks["backup"].env == answers
+
+
+@pytest.mark.parametrize(
+    ("name", "value"), [("BACKUP_AT", "3am"), ("BACKUP_KEEP", "7 days"), ("BACKUP_MEMORY", "lots")]
+)
+def test_an_invalid_variable_adds_nothing(project, name, value):
+    secrets = {"backup_password": "private", "backup_s3": "[default]"}
+    error = project.refused(
+        CommandError, "backup", env={"BACKUP_REPOSITORY": "s3:host/b", name: value}, secrets=secrets
+    )
+    assert name in str(error)
+
+
+def test_a_wrong_answer_is_asked_again(project, monkeypatch):
+    typed = iter(["nas:/swarm", "/repository", "nfsv4", "nfs", "/swarm", ":/swarm", "nas", "addr=nas,nfsvers=4"])
+    monkeypatch.setattr(stacks_add.typer, "prompt", lambda *_, **__: next(typed))
+    secrets = {"backup_password": "private", "backup_s3": "[default]"}
+    settings = project.add("backup", env={"BACKUP_AT": "2:30"}, secrets=secrets, ask=stacks_add._ask)
+    nfs = {name: value for name, value in TARGETS.items() if "MOUNT" in name}
+    assert settings.stacks["backup"].env == {"BACKUP_REPOSITORY": "/repository", "BACKUP_AT": "2:30", **nfs}
+
+
+def test_an_entry_that_matches_nothing_is_reported(project):
+    env = {"BACKUP_REPOSITORY": "s3:host/b", "BACKUP_EXCLUDE": "web_* nothing_here"}
+    project.add("backup", env=env, secrets={"backup_password": "private", "backup_s3": "[default]"})
+    (warning,) = (line for line in project.messages if line.startswith("warning"))
+    assert "nothing_here" in warning
+
+
+@pytest.mark.parametrize("env", [{"BACKUP_KEEP": "30d"}, {"BACKUP_KEPE": "--keep-last 1"}])
+def test_deploy_saves_no_variable_that_is_invalid_or_unknown(project, env):
+    secrets = {"backup_password": "private", "backup_s3": "[default]"}
+    project.add("backup", env={"BACKUP_REPOSITORY": "s3:host/b"}, secrets=secrets)
+    before = project.content()
+    with pytest.raises(CommandError, match="BACKUP_KEEP"):
+        deploy("lab", "backup", env, project.messages.append, None, dry_run=False)
+    assert project.content() == before
 
 
 def test_a_docker_compose_folder_is_added_unedited(project):
