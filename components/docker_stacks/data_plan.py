@@ -10,7 +10,7 @@ from proxmox_swarm.common.fields import changed
 from proxmox_swarm.common.finding import Finding
 from proxmox_swarm.components.base.effects import announce
 from proxmox_swarm.components.base.findings import enforce
-from proxmox_swarm.compose import volume_changes
+from proxmox_swarm.compose import first_start, volume_changes
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_changes import Declaration, StackVolumes
 from proxmox_swarm.providers.workarounds.wire_values import plain
@@ -125,6 +125,8 @@ class DataPlan:
         for name, spec in taken.items():
             versioned, assumed = self._with_versions(declared[name], spec)
             self.effects += _of_takeover(spec, versioned, survey, assumed=assumed)
+            configs = {key: content for one in self.stacks for key, content in one.configs.items()}
+            self.problems += first_start.examine(versioned, [spec], configs, stack)
         for name in sorted(removed):
             self.effects += task_loss.losses(self.before.services[name], survey, removed=True)
 
