@@ -102,7 +102,7 @@ services:
       - --path.procfs=/host/proc
       - --path.sysfs=/host/sys
       - --collector.textfile.directory=/host/run # the stack `backup` writes its metrics there
-      - --collector.filesystem.mount-points-exclude=^/(dev|proc|run|sys|var/lib/docker/.+)($$|/)
+      - --collector.filesystem.mount-points-exclude=^/(dev|proc|run|sys|var/lib/docker/.+|.+/containers/[0-9a-f]{64}|.+/volumes/[^/]+/_data)($$|/) # also under another data-root
     volumes: ["/:/host:ro,rslave"]
     networks: [host]
     healthcheck:

@@ -39,11 +39,20 @@ services:
 
   agent:
     image: portainer/agent:2.39.8-alpine
+    # The agent browses volumes at a fixed path. A node may keep them elsewhere, and a missing bind source fails the task.
+    entrypoint:
+      - sh
+      - -c
+      - |
+        root=$$(chroot /node docker info --format '{{.DockerRootDir}}') || root=/var/lib/docker
+        mkdir -p /var/lib/docker && ln -sn "/node$$(chroot /node readlink -f "$$root/volumes")" /var/lib/docker/volumes
+        exec ./agent "$$@"
+      - agent
     environment:
       AGENT_CLUSTER_ADDR: tasks.agent
     volumes:
       - /var/run/docker.sock:/var/run/docker.sock
-      - /var/lib/docker/volumes:/var/lib/docker/volumes
+      - /:/node:rslave # not /host, with which the agent would offer to manage the node's files
     networks: [portainer_agent_network]
     # No health check: Docker's DNS lists only healthy tasks, and the agent exits if it cannot resolve its own name.
     deploy:
