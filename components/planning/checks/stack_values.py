@@ -33,7 +33,7 @@ def _with_versions(
     """Return the spec with the deployed name of each secret and config that stays, and another version for the rest."""
     own = [old for old in deployed if old.name == spec.name] or deployed
     in_use = [one.name for old in own for one in old.template.references]
-    names = {}
+    names: dict[tuple[str, str], str] = {}
     for kind, name, *_ in spec.template.references:
         if versions := [used for used in in_use if used.rpartition("-")[0] + "-" == engine_name(name, "")]:
             same = (

@@ -4,12 +4,16 @@ import json
 import subprocess
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
+import pulumi
 import pytest
 
-from proxmox_swarm.components.docker_stacks import planned
+from proxmox_swarm.components.docker_stacks import planned, values
 from proxmox_swarm.components.docker_stacks.data_plan import DataPlan
 from proxmox_swarm.components.planning.checks import stack_values
+from proxmox_swarm.components.service import Service, Volume
+from proxmox_swarm.components.stack import Stack, StackArgs
 from proxmox_swarm.compose import first_start
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
@@ -21,8 +25,10 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import versioned_names
 from proxmox_swarm.swarm.services.service_spec import fields_of
 from tests import golden
+from tests.unit.components.graph import run
 from tests.unit.components.test_preflight import declared
-from tests.unit.components.test_workload_checks import refused, warnings  # noqa: F401
+from tests.unit.components.test_service import SWARM
+from tests.unit.components.test_workload_checks import recorded, refused, warnings  # noqa: F401
 
 PG, MYSQL, MONGO = "/var/lib/postgresql/data", "/var/lib/mysql", "/data/db"
 FILE = {"POSTGRES_PASSWORD_FILE": "/run/secrets/pw"}
@@ -141,3 +147,22 @@ def test_a_takeover_compares_with_the_running_service():
     plan = DataPlan(Declaration(), Declaration({"a": StackVolumes("a", False, {}, [spec])}), {})
     plan.make(Survey({"a_db": live}), {}, {"a_db": []})
     assert [("POSTGRES_PASSWORD" in one.problem, one.blocks) for one in plan.problems] == [(True, False)]
+
+
+@pytest.mark.parametrize(
+    ("password", "count"), [("a", 0), ("b", 1), (pulumi.UNKNOWN, 1)], ids=["same", "other", "unknown"]
+)
+def test_a_service_in_python_waits_for_the_comparison_of_its_outputs(monkeypatch, warnings, password, count):  # noqa: F811
+    async def state():
+        return recorded([StackSpec("a", {"a_db": database({"POSTGRES_PASSWORD": "a"}).raw})])
+
+    def program():
+        env = {"POSTGRES_PASSWORD": pulumi.Output.secret(password)}
+        service = Service(image="postgres:17", env=env, mounts={PG: Volume(source="data")})
+        Stack("a", StackArgs(SWARM, services={"db": service}))
+
+    monkeypatch.setattr(values, "current_run", SimpleNamespace(is_unit_test=lambda: False))
+    monkeypatch.setattr(values, "recorded", SimpleNamespace(read=state))
+    monkeypatch.setattr(values, "enforce", lambda found, **_: warnings.extend(map(str, found)))
+    run(program)
+    assert len([text for text in warnings if "POSTGRES_PASSWORD" in text]) == count
