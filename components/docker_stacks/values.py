@@ -49,7 +49,7 @@ def after_warnings(value: pulumi.Output[T], stack: StackSpec, fields: Mapping[st
     """Return an input for a service of a ``Stack`` in a program, which resolves once the service's warnings are logged."""
     is_first = fields["name"] == next(iter(stack.services), None)
     waits: list[Awaitable[None]] = []
-    if not current_run.is_unit_test():
+    if not (current_run.is_unit_test() or RunOptions.of(os.environ).deploy_scope):  # `deploy` leaves such a stack alone
         waits += [_warn_of_entries(stack)] if is_first and stack.variables.selections else []
         waits += [_warn_of_passwords(stack, fields)] if first_start.is_database(known_spec(fields)) else []
     return pulumi.Output.all(value, *waits).apply(lambda found: found[0]) if waits else value

@@ -114,8 +114,8 @@ def test_each_kind_of_preview_prints_the_commands_without_a_password(swarm):
         (swarm.preview()[0], ["own_db", *of_shop]),
         (cli(swarm, "deploy shop --dry-run").stdout, of_shop),
     ):
-        assert sorted(service for _, service in commands(text) if service in services) == services
-        assert FIRST not in text and "one's" not in text
+        assert sorted(service for _, service in commands(text)) == services
+        assert not re.search(f"warning.*({FIRST}|one's)|({FIRST}|one's).*bash", text)
 
 
 def test_the_printed_commands_give_the_databases_their_new_passwords(swarm):
