@@ -106,8 +106,8 @@ coverage: $(READY) ## Report line and branch coverage of `make test`, including 
 golden: $(READY) ## Regenerate the golden files after a message has changed; review the diff afterwards
 	@$(SUDO) env UPDATE_GOLDEN=1 $(PYTEST) $(PARALLEL) $$(($$(nproc) + 1)) tests/unit
 
-test-upgrade: $(READY) ## Create a lab with a released version and upgrade it to this checkout (FROM=eb5a9b3: one release; default: each release)
-	@$(SUDO) $(RUN) tests.upgrade $(FROM:%=--from %) $(if $(KEEP),--keep)
+test-upgrade: $(READY) ## Create a lab with a released version and upgrade it to this checkout (FROM=eb5a9b3: one release; PART=backups or cluster: one part; default: all)
+	@$(SUDO) $(RUN) tests.upgrade $(FROM:%=--from %) $(PART:%=--part %) $(if $(KEEP),--keep)
 
 lint: $(READY) ## Check style, types and import layers with ruff, mypy and import-linter
 	@$(BIN)/ruff check .

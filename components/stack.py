@@ -17,7 +17,7 @@ from proxmox_swarm.components import login
 from proxmox_swarm.components.arguments import stack as arguments
 from proxmox_swarm.components.arguments.inputs import REFERENCE
 from proxmox_swarm.components.base import options
-from proxmox_swarm.components.docker_stacks import builds, own_stack, service_fields
+from proxmox_swarm.components.docker_stacks import builds, own_stack, service_fields, values
 from proxmox_swarm.components.docker_stacks.contents import PendingConfig, Value, make_configs, make_secrets
 from proxmox_swarm.components.docker_stacks.shared_objects import Shared, SharedNetwork
 from proxmox_swarm.components.service import Service
@@ -153,6 +153,8 @@ class Stack(pulumi.ComponentResource):
         if args.swarm.declared and (objections := capacity.objections(self._placement, args.swarm.declared)):
             raise pulumi.RunError("\n".join(map(str, objections)))
 
+        if shared is None:
+            values.refuse_invalid(spec, services)
         declared = replace(spec, name=name, configs={c: data for c, data in contents.items() if c not in pending})
         names = own_stack.claim_names(declared, services, _networks(name, args), args.swarm)
         secrets = {*args.secrets, *pending}
@@ -161,11 +163,11 @@ class Stack(pulumi.ComponentResource):
         self._swarm = self._with_external({**own, "secrets": {*spec.secrets, *args.secrets}})
         self._networks = {network: self._network(network, body) for network, body in networks.items()}
         used = {secret for fields in services.values() for secret in _used_names("secrets", fields)}
-        values = {secret: Value.of(content) for secret, content in spec.secrets.items()}
-        values |= {secret: Value(text) for secret, text in args.secrets.items() if secret in used}
+        secrets = {secret: Value.of(content) for secret, content in spec.secrets.items()}
+        secrets |= {secret: Value(text) for secret, text in args.secrets.items() if secret in used}
         shared_contents = self._shared.contents
         self._contents = {
-            "secrets": make_secrets(values, self._swarm, self, shared_contents["secrets"].keys()),
+            "secrets": make_secrets(secrets, self._swarm, self, shared_contents["secrets"].keys()),
             "configs": make_configs(contents, self._swarm, self, shared_contents["configs"].keys(), pending),
         }
         for kind, objects in self._contents.items():
@@ -282,9 +284,9 @@ class Stack(pulumi.ComponentResource):
         accept = fields.get("labels", {}).get(ACCEPT)
         handover = self._shared.handover
         predecessors = handover.services.get(name)
-        homes = (
-            self._shared.homes.get(name) if self._homes is None else self._homes.apply(lambda found: found.get(name))
-        )
+        homes: Any = self._shared.homes.get(name)
+        if self._homes is not None:
+            homes = values.after_warnings(self._homes.apply(lambda found: found.get(name)), self._spec, fields)
         opts = self._swarm.child_options(
             self, self._volumes, *self._args.after, *handover.before(name), *before, *after, *schedulable
         )

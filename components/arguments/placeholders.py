@@ -10,12 +10,12 @@ from typing import Any
 
 import pulumi
 
-from proxmox_swarm.settings.errors import ENCRYPTED
+from proxmox_swarm.settings.errors import ENCRYPTED, UNKNOWN_IN_PREVIEW
 from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.engine.errors import StackUnreadable
 from proxmox_swarm.toolchain import ToolchainError
 
-TEXT = "unknown-in-preview"
+TEXT = UNKNOWN_IN_PREVIEW
 #: Numbers that are valid ports and unlikely to be in use. Each is used once, so that two unknown ports do not conflict.
 _NUMBERS = itertools.cycle(range(59731, 59999))
 #: The most combinations of text and numbers to try for one Docker stack. Each runs the Docker CLI.

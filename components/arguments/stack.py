@@ -71,7 +71,11 @@ def _config(given: str, result: Resolved | None) -> str | PendingConfig:
 
 
 def _read_file(name: str, args: Any, results: Mapping[str, Resolved], placeholders: Placeholders) -> StackSpec:
-    env = {**args.env, **{key: result.value for key, result in results.items()}}
+    # A YAML library may have read a value as a number or a boolean.
+    given = {**args.env, **{key: result.value for key, result in results.items()}}
+    env = {
+        key: str(one).lower() if isinstance(one, bool) else str(one) for key, one in given.items() if one is not None
+    }
 
     def read_with(values: dict[str, str]) -> StackSpec:
         return read_stack(

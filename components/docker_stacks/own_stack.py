@@ -58,7 +58,7 @@ def plan(
     names: Derived,
 ) -> pulumi.Output[Proposals]:
     """Announce the effects on the stack's data, and return the proposed homes. The output fails if the run is refused."""
-    specs = [_known_spec(fields) for fields in services.values()]
+    specs = [known_spec(fields) for fields in services.values()]
     for spec in specs:
         for warning in of_data(spec):
             pulumi.log.warn(stack.without_hidden(f"{spec.name}: {warning}"))
@@ -98,7 +98,7 @@ async def _check_files(stack: StackSpec) -> None:
     enforce(compose_files.examine([stack], await recorded.read(), run), refuse=run.rules_refuse)
 
 
-def _known_spec(fields: Mapping[str, Any]) -> ServiceSpec:
+def known_spec(fields: Mapping[str, Any]) -> ServiceSpec:
     """Return a service's spec without waiting for outputs. The provider checks the mounts and constraints that have any."""
 
     def known(value: Any) -> Any:

@@ -64,7 +64,7 @@ class Deployment:
         enforce(routes.examine(self._services, all_before, [spec.without_hidden for spec in planned.specs.values()]))
         enforce(other_changes.moved_data(self._all_settings, self.state, planned))
         self._handover = handover.find(settings, planned, state, None)
-        enforce(stages.of_workloads(stages.Change(settings, state, run, "", planned, self._handover)))
+        enforce(stages.of_workloads(stages.Change(settings, state, run, "", planned, self._handover, self.state)))
         self._volumes = StackChange.of(settings, planned, state, None)
         self._homes = self._volumes.check(settings, state, run, self._all_settings.stacks)
 

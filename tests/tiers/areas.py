@@ -334,6 +334,8 @@ AREAS = {
     },
     "swarm/membership/drain": [*MEMBERS, REQUESTS, WAITING],
     "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL],
+    "compose/shipped/": ["lab/stacks/test_stack_values"],
+    **{path: ["lab/stacks/test_stack_values"] for path in ("compose/first_start", "components/docker_stacks/values")},
     "compose/export/": ["lab/stacks/test_stack_import"],
     "swarm/transfer/": ["lab/stacks/test_volume_move", WAITING],
     **{

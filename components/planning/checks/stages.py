@@ -22,6 +22,7 @@ from proxmox_swarm.components.planning.checks import (
     host_admission,
     host_logins,
     managers,
+    stack_values,
     workload_checks,
 )
 from proxmox_swarm.compose import routes
@@ -45,6 +46,8 @@ class Change:
     planned: Planned | None = None
     #: The services and networks that the run replaces. None skips their checks.
     taken_over: handover.Handover | None = None
+    #: The whole state, if ``recorded`` has only the Docker stacks of a ``deploy``.
+    whole: State | None = None
 
 
 Stage = Callable[[Change], Iterable[Finding]]
@@ -83,6 +86,7 @@ def of_workloads(change: Change) -> Iterator[Finding]:
     settings, recorded, planned, only = change.settings, change.recorded, change.planned, change.run.stacks
     if planned is not None:
         yield from workload_checks.examine(settings, planned, recorded, only)
+        yield from stack_values.examine(settings, planned, change.whole or recorded, only)
         yield from bind_sources.examine(settings, planned, recorded, only)
         stacks = [spec for name, spec in planned.specs.items() if only is None or name in only]
         yield from container_ports.examine(settings, planned, recorded, services_of(stacks))

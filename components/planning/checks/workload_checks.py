@@ -207,7 +207,7 @@ def differs(
         for place, entry in (declared.get(kind) or {}).items():
             previous = (before.get(kind) or {}).get(place)
             if isinstance(entry, dict) and isinstance(previous, dict):
-                if previous[key] in _engine_names(kind, entry[key], previous[key], stack, settings, recorded):
+                if previous[key] in engine_names(kind, entry[key], previous[key], stack, settings, recorded):
                     entry[key] = previous[key]
             elif previous is not None:
                 declared[kind][place] = previous
@@ -216,7 +216,7 @@ def differs(
     )
 
 
-def _engine_names(
+def engine_names(
     kind: str, name: str, previous: str, stack: StackSpec, settings: Settings, recorded: State
 ) -> set[str]:
     """Return the names that a secret or config may have after this run. Another stack's object counts as unchanged."""

@@ -10,6 +10,7 @@ from proxmox_swarm.compose import capacity, full_names, policy
 from proxmox_swarm.compose.capacity.constraints import DeclaredNode, accept_host_names
 from proxmox_swarm.compose.compose import StackSpec, services_of
 from proxmox_swarm.settings.model import Settings
+from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects import network_spec
 
 
@@ -23,14 +24,24 @@ def examine(
     for spec in specs.values():
         for body in spec.services.values():
             accept_host_names(body, nodes)
+    verdicts = [one.blocking_if(enforce_policy) for spec in specs.values() for one in spec.variables.findings.values()]
+    if invalid := [one for one in verdicts if one.blocks]:
+        return invalid  # The other checks would report their consequences.
     rules = [*full_names.among(specs.values()), *policy.judge(settings, specs)]
-    verdicts = [verdict.blocking_if(enforce_policy) for verdict in rules]
+    verdicts += [verdict.blocking_if(enforce_policy) for verdict in rules]
     verdicts += [found for spec in specs.values() for found in missing_build_secrets(spec, settings.secrets)]
     refusals = [*capacity.objections(services_of(specs.values()), nodes), *(one for one in verdicts if one.blocks)]
     if refusals := refusals or list(_unsupported_encryption(settings, specs)):
         return refusals
     as_read, shared = [node.with_last_labels() for node in nodes], [mount.path for mount in settings.mounts]
     return [*capacity.risks(specs.values(), as_read, settings.docker.version, shared), *verdicts]
+
+
+def unmatched_entries(stacks: Collection[StackSpec], others: Collection[ServiceSpec] = ()) -> Iterator[Finding]:
+    """Warn about the entries of a stack `backup` that match nothing in these stacks or in the ``others``."""
+    for selection in (one for stack in stacks for one in stack.variables.selections):
+        services = [*services_of(stacks).values(), *others]
+        yield from selection.unmatched(services, lambda text: any(stack.hides(text) for stack in stacks))
 
 
 def missing_build_secrets(stack: StackSpec, declared: Collection[str]) -> Iterator[Finding]:

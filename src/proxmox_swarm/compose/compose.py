@@ -16,6 +16,7 @@ from pathlib import Path, PurePosixPath
 from types import MappingProxyType
 from typing import Any
 
+from proxmox_swarm.common.finding import refusals_in
 from proxmox_swarm.compose import (
     env_files,
     fault_search,
@@ -32,6 +33,7 @@ from proxmox_swarm.compose.document import Place, Table, listed
 from proxmox_swarm.compose.project_files import Content
 from proxmox_swarm.compose.report import Report, Stop, redact_values
 from proxmox_swarm.compose.resolve.readings import resolve
+from proxmox_swarm.compose.shipped import variables as shipped
 from proxmox_swarm.compose.sources import Sources, default_files
 from proxmox_swarm.compose.translate import dialect
 from proxmox_swarm.compose.translate.translation import Exposure, Folder
@@ -80,6 +82,8 @@ class StackSpec:
     #: the recipe of each image that is built, and the migrations that get no second attempt
     builds: Mapping[str, Recipe] = field(default_factory=dict)
     run_once: frozenset[str] = frozenset()
+    #: the result of checking the variables, if the stack is a copy of a shipped one
+    variables: shipped.Checked = field(default_factory=shipped.Checked, compare=False, repr=False)
     #: the resolved and translated Compose file
     written: Table | None = field(default=None, compare=False, repr=False)
     #: the values of secret variables, which must not appear in the state, in logs or in errors
@@ -163,14 +167,16 @@ def _hidden(env: Mapping[str, str], encrypted: Collection[str]) -> frozenset[str
 def _read_or_raise(
     report: Report, sources: Sources, docker: Path, project: Path, env_file: Sequence[Path] = ()
 ) -> StackSpec:
-    spec = StackSpec(report.stack)
+    spec, env = StackSpec(report.stack), sources.env
     with suppress(Stop), report.collecting():
         env = {**env_files.read(env_file, sources.env, report), **sources.env}
         files = [Path(os.path.abspath(path)) for path in sources.files]  # noqa: PTH100 - keeps links, as Docker does
         spec = _read(report, replace(sources, files=files, env=env), docker, project)
+    given, scripts = shipped.Given(spec.name, env, sources.env, env_file), [one.data for one in spec.configs.values()]
+    checked = shipped.examine(given, sources.files, None if report.failed else spec.written, scripts)
     if report.failed:
-        raise Faults(report.text(), {spec.name: spec})
-    return spec
+        raise Faults("\n".join([*refusals_in(checked.findings.values()), report.text()]), {spec.name: spec})
+    return replace(spec, variables=checked)
 
 
 def _read(report: Report, sources: Sources, docker: Path, project: Path) -> StackSpec:

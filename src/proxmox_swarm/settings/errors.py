@@ -12,6 +12,8 @@ Segment = str | int
 Path = tuple[Segment, ...]
 #: The placeholder for an encrypted value when the settings are read without Pulumi.
 ENCRYPTED = "(encrypted)"
+#: The placeholder for a variable whose value only `up` knows.
+UNKNOWN_IN_PREVIEW = "unknown-in-preview"
 
 _PLAIN_KEY = re.compile(r"[A-Za-z0-9_-]+")
 _PLAIN_NAME = re.compile(r"[A-Za-z0-9_.:/-]+")
@@ -94,6 +96,11 @@ def render(path: Path, project: str = "") -> str:
         else:
             text += f"[{_on_one_line(segment)}]"
     return f"{project}:{text}" if project else text
+
+
+def is_placeholder(text: str) -> bool:
+    """Return whether the text contains a placeholder for a value that this run does not know."""
+    return ENCRYPTED in text or UNKNOWN_IN_PREVIEW in text
 
 
 def is_private(path: Path) -> bool:

@@ -75,6 +75,8 @@ def deploy(
         _save(file, name, env, say)
 
     own = read([name])
+    if invalid := [str(found) for key, found in own[name].variables.findings.items() if found.blocks or key in env]:
+        raise CommandError("\n".join(f"{message}. Nothing was changed" for message in invalid))
     _check_names(project, settings, own)
     shows_plan, unsaved = dry_run or confirm is not None, env
     if stack == hints.LAB and not hints.in_lab():
