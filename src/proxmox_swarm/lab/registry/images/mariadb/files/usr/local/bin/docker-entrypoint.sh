@@ -45,12 +45,13 @@ account() { # user, host, password
 }
 
 prepare() {
-    local password database user health host file server
+    local password hash database user health host file server
     password=$(value ROOT_PASSWORD)
+    hash=$(value ROOT_PASSWORD_HASH)
     if [ -n "$(value RANDOM_ROOT_PASSWORD)" ]; then
         password=$(head -c 24 /dev/urandom | base64)
         echo "GENERATED ROOT PASSWORD: $password"
-    elif [ -z "$password" ] && [ -z "$(value ALLOW_EMPTY_ROOT_PASSWORD)$(value ALLOW_EMPTY_PASSWORD)" ]; then
+    elif [ -z "$password$hash" ] && [ -z "$(value ALLOW_EMPTY_ROOT_PASSWORD)$(value ALLOW_EMPTY_PASSWORD)" ]; then
         echo "Say MARIADB_ROOT_PASSWORD, MARIADB_ALLOW_EMPTY_ROOT_PASSWORD or MARIADB_RANDOM_ROOT_PASSWORD" >&2
         exit 1
     fi
@@ -93,6 +94,9 @@ prepare() {
         *) echo "ignoring $file" ;;
         esac
     done
+    if [ -n "$hash" ]; then # last, because nobody here knows its password
+        docker_process_sql <<<"UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '\$.authentication_string', '$hash') WHERE User = 'root'"
+    fi
     kill "$server"
     wait "$server"
 }
