@@ -8,7 +8,7 @@ from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.labels import BACKUP
 
-_BACKUP_METHODS = ("copy", "pause", "postgres", "mariadb", "skip")
+_BACKUP_METHODS = ("copy", "pause", "postgres", "mariadb", "mysql", "skip")
 _BACKUP_KEYS = ("dump", "load", "path", "daily-file")
 
 

@@ -7,7 +7,7 @@ import secrets
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
-from proxmox_swarm.swarm.data.mounts import MountEntry, entries
+from proxmox_swarm.swarm.data.mounts import MountEntry, entries, is_within
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
@@ -20,6 +20,8 @@ from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 START_TIMEOUT = 600.0
 POLL = 0.3
+#: The folder whose scripts the official database images run on empty data.
+INIT_SCRIPTS = "/docker-entrypoint-initdb.d"
 #: Mounts below these paths are only read, even if they are not declared read-only.
 _CONFIGURATION = ("/etc/", "/usr/local/etc/", "/docker-entrypoint", "/run/secrets")
 
@@ -48,21 +50,43 @@ def spec_for(service: ServiceSpec, command: Sequence[str], node_id: str, *, writ
     return ServiceSpec(raw).with_replicas(1).with_constraints([*service.constraints, f"node.id=={node_id}"])
 
 
-def isolated(service: ServiceSpec, node_id: str, folder: str, target: str, *, health_check: bool) -> ServiceSpec:
+def isolated(
+    service: ServiceSpec,
+    node_id: str,
+    folder: str,
+    target: str,
+    *,
+    env: Sequence[str],
+    health_check: bool,
+    init_scripts: bool,
+) -> ServiceSpec:
     """Return a copy of a server on no network, with a node's folder at ``target``. It can write to no other data."""
     spec = spec_for(service, (), node_id, write=False).with_constraints([f"node.id=={node_id}"])
     template, original = spec.template.raw, service.template.raw["ContainerSpec"]
+
+    def is_shown(path: str) -> bool:
+        return init_scripts or not is_within(path, INIT_SCRIPTS)
+
     kept = [
         {**entry.raw, "ReadOnly": bool(entry.source)}
         for entry in entries(service.template)
         if entry.target != target and (entry.read_only or not entry.source or entry.target.startswith(_CONFIGURATION))
+        if is_shown(entry.target)
     ]
+    cover = [] if init_scripts else [{"Type": "tmpfs", "Target": INIT_SCRIPTS}]  # over the image's own scripts
+    files = {
+        key: [one for one in original[key] if is_shown((one.get("File") or {}).get("Name", ""))]
+        for key in ("Configs", "Secrets")
+        if original.get(key)
+    }
     template["Networks"] = []
     template["ContainerSpec"] = {
         **original,
+        **files,
         **({} if health_check else {"Healthcheck": {"Test": ["NONE"]}}),
+        "Env": list(env),
         "Labels": {},
-        "Mounts": [*kept, {"Type": "bind", "Source": folder, "Target": target}],
+        "Mounts": [*kept, *cover, {"Type": "bind", "Source": folder, "Target": target}],
     }
     return spec
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+import re
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -30,6 +32,14 @@ REPORT_TIMEOUT, READ_TIMEOUT = 20, 120
 #: Seconds after which the other nodes are asked too.
 HEAD_START = 10.0
 ERROR_LINES = 6
+#: How restic and the clients and servers of databases begin an error, such as ``ERROR 1227 (42000) at line 9:``.
+_REASON = re.compile(r"\b(error|fatal|failed)\b[^:]{0,40}:|\[error\]", re.IGNORECASE)
+#: The clients of MySQL and MariaDB print a statement that fails between two such lines (client/mysql.cc).
+_STATEMENT = "-" * 14
+#: A password in a URL, and the rest of a quoted SQL statement that sets one.
+_PASSWORD = re.compile(
+    r"(://[^\s/:@]*:)[^\s/]+(?=@)|(\bIDENTIFIED (?=BY|WITH|VIA)|\bPASSWORD *[(=]? *(?=E?')).*", re.IGNORECASE
+)
 #: The advice for restic's exit statuses (restic, doc/075_scripting.rst).
 _HINTS = {
     130: "The repository's server did not answer in time. Check that the nodes can reach it.",
@@ -50,16 +60,24 @@ class Agent:
     def run(self, argv: Sequence[str], what: str, on_line: Callable[[str], None] = lambda _: None) -> None:
         """Run a command, which ends if this process does. Raises HostError."""
         args = {"argv": ["docker", "exec", "-i", self.container, *SCRIPT, "attached", *argv]}
-        errors: list[str] = []
-        for stream, value in stream_script(Connection(self.host), "command_lines", args, what=what):
-            if stream == "out":
-                on_line(value)
-            elif stream == "err" and value and len(errors) < ERROR_LINES:
-                errors.append(_message(value))
-            elif stream == "exit" and value:
-                hint = _HINTS.get(value, f"See {manual.page('backups#troubleshoot-backups')}.")
-                cause = "\n".join(errors) or f"exit code {value}"
-                raise CommandFailed(what, target=str(self.host), cause=cause, hint=hint.format(service=self.service))
+        status = 0
+
+        def errors() -> Iterator[str]:
+            nonlocal status
+            for stream, value in stream_script(Connection(self.host), "command_lines", args, what=what):
+                if stream == "out":
+                    on_line(value)
+                elif stream == "err":
+                    yield value
+                else:
+                    status = value
+
+        cause = "\n".join(reason_first(errors()))
+        if status:
+            hint = _HINTS.get(status, f"See {manual.page('backups#troubleshoot-backups')}.").format(
+                service=self.service
+            )
+            raise CommandFailed(what, target=str(self.host), cause=cause or f"exit code {status}", hint=hint)
 
     def adopt(self, key: str, backup: Backup) -> None:
         """Let this node's copy of the data continue a backup's series. If that fails, the copy begins a new one."""
@@ -68,11 +86,26 @@ class Agent:
                 self.run([*SCRIPT, "adopt", key, backup.series], f"continuing the backups of {key}")
 
 
+def reason_first(output: Iterable[str]) -> list[str]:
+    """Return the first line of a program's output that reports an error, and then the last other lines."""
+    reason, last, in_statement = "", deque[str](maxlen=ERROR_LINES), False
+    for line in filter(None, map(_message, output)):
+        if line == _STATEMENT:
+            in_statement = not in_statement
+        elif in_statement:
+            continue
+        elif not reason and _REASON.search(line):
+            reason = line
+        else:
+            last.append(line)
+    return [reason, *list(last)[1 - ERROR_LINES :]] if reason else list(last)
+
+
 def _message(line: str) -> str:
     with suppress(ValueError, KeyError, AttributeError):
         value = json.loads(line)
         line = value.get("message") or value["error"]["message"]
-    return printable(line[:600])
+    return printable(_PASSWORD.sub(r"\1\2…", line[:600]))
 
 
 def services(snapshot: Snapshot) -> list[Service]:

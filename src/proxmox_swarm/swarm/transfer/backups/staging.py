@@ -1,7 +1,4 @@
-"""Turn a backup into a complete copy beside the present data. No service is affected.
-
-A dump is loaded by a temporary task of its service, which no application can reach.
-"""
+"""Turn a backup into a complete copy beside the present data. No service is affected."""
 
 from __future__ import annotations
 
@@ -21,6 +18,7 @@ from proxmox_swarm.swarm.objects.labels import BACKUP, LOADS_DUMP, ONE_OFF
 from proxmox_swarm.swarm.services import deploy, one_off
 from proxmox_swarm.swarm.transfer.backups.agents import Agent
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
+from proxmox_swarm.swarm.transfer.backups.dump_load import DumpLoad, LoadFailed
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData, format_size
 
@@ -29,7 +27,6 @@ _RESTORE = """to=$1 member=$2; shift 2
 restic restore --json --sparse --no-lock --target "$to.all" "$@"
 rmdir "$to"; mv "$to.all$member" "$to"
 """
-_LOAD = 'set -o pipefail; restic dump --no-lock "$1" "$2" | chroot /host docker exec -i "$3" '
 _PRIVATE_FOLDER = (stat.S_IFDIR | 0o700, 0, 0)
 
 
@@ -79,10 +76,9 @@ class Staging:
             f"{backup.key}: {'loading' if backup.dump else 'downloading'} backup {backup.id[:8]} on {self.agent.host.node}"
         )
         self._remove_loaders()
-        staged = self.data.stage(self.path, backup.owner or _PRIVATE_FOLDER)
         if backup.dump:
-            self._load(staged, timeout)
-            return staged
+            return self._load(timeout)
+        staged = self._stage()
 
         def progress(line: str) -> None:
             found = json.loads(line) if line.startswith("{") else {}
@@ -104,26 +100,26 @@ class Staging:
             if service.spec.labels.get(LOADS_DUMP) == self.backup.key:  # A killed restore has left it.
                 deploy.remove(self.cluster.swarm, service.name)
 
-    def _load(self, staged: str, timeout: float) -> None:
-        backup, agent, service = self.backup, self.agent, self.loader()
-        node, what = self.cluster.nodes[agent.host.node], f"loading the dump of {backup.key}"
-        spec = one_off.isolated(
-            service.spec, node.id, staged, self._target(service), health_check=backup.dump == "dump"
-        )
-        if backup.dump == "dump":
-            script, argument = 'sh -c "$(cat /agent/dump.sh)" load "$4"', service.spec.template.labels[f"{BACKUP}.load"]
-        else:
-            script, argument = 'bash -c "$(cat "/agent/$4.sh" || echo false)" "$4" load', backup.dump
-        spec = spec.with_labels({**spec.labels, LOADS_DUMP: backup.key})
-        with one_off.started(self.cluster.swarm, spec, timeout) as task:
-            if task is None or not task.is_running:
-                raise one_off.failure(
-                    what,
-                    task,
-                    f"Check that {service.name} can start empty, with only its read-only mounts and no network.",
-                )
-            agent.run(["sh", "-c", _LOAD + script, "sh", backup.id, backup.path, task.container_id, argument], what)
-            agent.run(["chroot", "/host", "docker", "stop", task.container_id], what)
+    def _stage(self) -> str:
+        return self.data.stage(self.path, self.backup.owner or _PRIVATE_FOLDER)
+
+    def _load(self, timeout: float) -> str:
+        """Load the dump after the init scripts, which may write settings that it needs. If that fails, omit them."""
+        service = self.loader()
+        load = DumpLoad(self.cluster, self.agent, self.backup, service.spec, self._target(service))
+        try:
+            load.run(staged := self._stage(), timeout, init_scripts=True)
+        except LoadFailed as error:
+            if not error.init_scripts:
+                raise
+            reason = error.cause.partition("\n")[0].rstrip(".")
+            self.cluster.say(f"{self.backup.key}: {reason}. Trying again without init scripts")
+            load.run(staged := self._stage(), timeout, init_scripts=False)
+            self.cluster.say(
+                f"warning: {self.backup.key}: the dump was loaded without the scripts in {one_off.INIT_SCRIPTS}. Any "
+                "settings and users that they create, and that the dump lacks, are missing"
+            )
+        return staged
 
 
 def lack_of_space(wanted: Sequence[tuple[Staging, Measurement]]) -> str:
