@@ -144,7 +144,7 @@ ROOT_ONLY = {
 }
 LIFE = "INSERT INTO orders VALUES (2, 'é'); DROP TABLE seed;"
 ROOT_LIFE = """
-    DROP DATABASE dropped; DROP USER former; CREATE DATABASE `-it's ``odd`; CREATE TABLE `-it's ``odd`.t (id int);
+    DROP DATABASE dropped; DROP USER former; CREATE DATABASE `-an ``odd one`; CREATE TABLE `-an ``odd one`.t (id int);
     CREATE USER later IDENTIFIED BY 'of-later'; GRANT SELECT ON shop.* TO later;
 """
 STATE = """

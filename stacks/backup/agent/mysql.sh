@@ -137,4 +137,4 @@ load() {
   } | sql
 }
 
-case $1 in dump) dump ;; *) load ;; esac
+case $1 in dump) dump ;; load) load ;; *) fail "usage: mysql.sh dump|load" ;; esac

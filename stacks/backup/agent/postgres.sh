@@ -20,6 +20,7 @@ if [ "$1" = dump ]; then
   locate
   exec pg_dumpall --no-password --clean --if-exists
 fi
+[ "$1" = load ] || fail "usage: postgres.sh dump|load"
 
 # The image first runs a temporary server, which has no listen address and is not the container's first process.
 until { [ -n "$(setting 6)" ] || [ "$(setting 1)" = 1 ]; } && locate && pg_isready --quiet; do

@@ -121,6 +121,11 @@ def test_a_dump_program_that_fails_fails_the_dump(run, script):
     assert [run(script, "dump", STATUS=status).returncode for status in "03"] == [0, 3]
 
 
+@pytest.mark.parametrize("script", ["postgres.sh", "mysql.sh"])
+def test_a_script_empties_no_server_unless_it_is_asked_to_load(run, tmp_path, script):
+    assert run(script, "--help").returncode and not (tmp_path / "loaded").exists()
+
+
 #: Local addresses as /proc/net/tcp and tcp6 have them (Linux, net/ipv4/tcp_ipv4.c).
 ANY, LOOPBACK, DNS, LOOPBACK6 = "00000000", "0100007F", "0B00007F", "0" * 24 + "01000000"
 

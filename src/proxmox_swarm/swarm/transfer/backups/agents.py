@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -79,6 +79,13 @@ class Agent:
             )
             raise CommandFailed(what, target=str(self.host), cause=cause or f"exit code {status}", hint=hint)
 
+    def backups(self, timeout: int, names: Mapping[str, str]) -> list[Backup]:
+        """List the repository's backups, oldest first. ``names`` has the nodes' names by ID. Raises HostError."""
+        lines: list[str] = []
+        argv = ["timeout", str(timeout), "restic", "snapshots", "--no-lock", "--json"]
+        self.run(argv, "reading the backup repository", lines.append)
+        return catalog.read(json.loads(lines[-1]) or (), names)
+
     def adopt(self, key: str, backup: Backup) -> None:
         """Let this node's copy of the data continue a backup's series. If that fails, the copy begins a new one."""
         if backup.created is not None:
@@ -148,13 +155,10 @@ class Agents:
         """List the repository's backups through any node, oldest first. Raises OperationError."""
 
         def ask(agent: Agent) -> list[Backup] | HostError:
-            lines: list[str] = []
-            argv = ["timeout", str(timeout), "restic", "snapshots", "--no-lock", "--json"]
             try:
-                agent.run(argv, "reading the backup repository", lines.append)
+                return agent.backups(timeout, self._names)
             except HostError as error:
                 return error
-            return catalog.read(json.loads(lines[-1]) or (), self._names)
 
         self.require()
         errors = []

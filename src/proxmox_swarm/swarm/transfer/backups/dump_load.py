@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.labels import BACKUP, LOADS_DUMP
 from proxmox_swarm.swarm.services import one_off
-from proxmox_swarm.swarm.transfer.backups.agents import Agent, reason_first
+from proxmox_swarm.swarm.transfer.backups.agents import REPORT_TIMEOUT, Agent, reason_first
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 
@@ -113,9 +113,16 @@ class DumpLoad:
             self.agent.run(["sh", "-c", read, "sh", container], self._action, lines.append)
         return reason_first(line for line in lines if "GENERATED ROOT PASSWORD" not in line)
 
+    def _saved_key(self) -> str:
+        """Return the name under which the repository has the backup. It differs in a restore into other data."""
+        keys: dict[str, str] = {}
+        with suppress(OperationError):
+            keys = {one.id: one.key for one in self.agent.backups(REPORT_TIMEOUT, {})}
+        return keys.get(self.backup.id, self.backup.key)
+
     def _failure(self, cause: list[str], init_scripts: bool, check: str = "") -> LoadFailed:
         download = (
-            f"proxmox-swarm volumes restore {shlex.quote(self.backup.key)} --at {self.backup.id[:8]} --download FILE"
+            f"proxmox-swarm volumes restore {shlex.quote(self._saved_key())} --at {self.backup.id[:8]} --download FILE"
         )
         hint = f"{check}To load the dump yourself, run `{download}`. See {manual.page('backups#troubleshoot-backups')}."
         error = LoadFailed(self._action, target=str(self.agent.host), cause="\n".join(cause), hint=hint)

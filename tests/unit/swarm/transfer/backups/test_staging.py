@@ -1,5 +1,6 @@
 """The preparation of a copy. The agent's shell commands really run, with fakes of restic and the Docker CLI."""
 
+import json
 import os
 import shlex
 import subprocess
@@ -30,7 +31,7 @@ DUMP = Backup("0123456789", "db", 0, "/dump", "s", "a", dump="mariadb", target=D
 PROGRAMS = {
     "sh": 'exec /bin/bash "$@"',  # The agent's shell has pipefail.
     "chroot": 'shift; exec "$@"',
-    "restic": 'echo "$*" >> restic; eval "${RESTIC:-echo rows}"',
+    "restic": '[ $1 = dump ] || exec echo "${SNAPSHOTS:-[]}"; echo "$*" >> restic; eval "${RESTIC:-echo rows}"',
     "docker": """case "$1 $2 $3" in
         inspect*) echo 1 ;;
         logs*) eval "$LOGS" ;;
@@ -199,6 +200,13 @@ def test_a_refused_dump_gives_the_reason_first_and_the_way_out(node, tasks):
         node.run(*tasks)
     assert raised.value.cause == REFUSAL.splitlines()[-1]
     assert node.read("steps").split() == ["wait", "load"] * len(tasks)
+
+
+def test_the_way_out_of_a_restore_into_other_data_names_the_source(node):
+    tags = ["key=/srv/my%20db", "node=a", "node-id=1"]
+    snapshots = json.dumps([{"id": DUMP.id, "time": "2026-01-31T02:30:00Z", "paths": ["/dump"], "tags": tags}])
+    with golden.raises(LoadFailed, "volumes restore '/srv/my db' --at 01234567"):
+        node.run({"LOAD": REFUSES, "SCRIPTS": "", "SNAPSHOTS": snapshots})
 
 
 def test_a_loader_that_stops_reading_is_no_failed_download(node):
