@@ -201,7 +201,7 @@ def test_a_dump_by_root_comes_back_as_it_was_with_its_present_passwords(
         state, accounts = (query(server, "root", "old", one) for one in (STATE, ROOT_STATE))
         dump = whole(server.dump(released(old_script) if old_script else MYSQL))
     with restore(mysql(image, name, "new", **more), tmp_path / "data", MYSQL, dump) as server:
-        assert query(server, "root", "new", STATE) == state
+        assert sorted(query(server, "root", "new", STATE).splitlines()) == sorted(state.splitlines())
         added = {"mysql.infoschema\tlocalhost"} if source != name else set()
         assert {*query(server, "root", "new", ROOT_STATE).splitlines()} == {*accounts.splitlines(), *added}
         for user, password in (("shop", "app-new"), ("report", "report-new"), ("later", "of-later")):

@@ -24,7 +24,7 @@ from proxmox_swarm.swarm.transfer.move.request import Cluster
 _SCRIPTS = {"postgres": "postgres.sh", "mariadb": "mysql.sh", "mysql": "mysql.sh", "dump": "dump.sh"}
 #: Waits for the final server, and prints the names of the init scripts.
 _WAIT = f"""container=$1
-ports=$(chroot /host docker inspect --format '{{{{len .Config.ExposedPorts}}}}' "$container") || ports=0
+ports=$(chroot /host docker inspect --format '{{{{len .Config.ExposedPorts}}}}' "$container" 2> /dev/null) || ports=0
 chroot /host docker exec "$container" sh -c "$2" ready "$3" "$ports" || {{ echo "its server did not start" >&2; exit 1; }}
 chroot /host docker exec "$container" ls -A {one_off.INIT_SCRIPTS} 2> /dev/null || true
 """
