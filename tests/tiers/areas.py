@@ -24,6 +24,7 @@ TRANSITIONS = "lab/stacks/transitions/*"
 HOMES = "lab/stacks/test_data_homes"
 DATA_LOSS = "lab/nodes/test_data_loss"
 WAITING = "lab/stacks/test_waiting_for_data"
+DUMPS = ["lab/recovery/test_database_dumps", "lab/recovery/test_volume_backups", "contract/test_dump_recipes"]
 SERVICES = [
     DEPLOY,
     BUILD,
@@ -289,6 +290,11 @@ AREAS = {
         "lab/stacks/shipped/test_backup",
         "lab/stacks/shipped/test_postgres",
     ],
+    **{f"stacks/backup/agent/{name}.sh": DUMPS for name in ("dump", "mysql", "postgres", "ready")},
+    **{
+        f"swarm/transfer/backups/{name}": [*DUMPS, "lab/stacks/shipped/test_backup"]
+        for name in ("dump_load", "staging")
+    },
     "stacks/common/": ["lab/stacks/shipped/test_postgres", "lab/stacks/shipped/test_lemp"],
     "stacks/core/": ["lab/stacks/shipped/test_lemp"],
     "stacks/edge/": ["lab/stacks/shipped/test_lemp"],
