@@ -131,3 +131,6 @@ def test_a_load_that_fails_begins_with_the_reason_and_changes_nothing(swarm):
     (error,) = (line for line in failed.stderr.splitlines() if "--download" in line)
     assert failed.returncode and "ERROR 1396" in error and "of-shop" not in failed.stdout + failed.stderr
     assert rows(swarm)["own"] == "3" and "-run-" not in docker(swarm, "service ls")
+    advised = next(part for part in error.split("`") if "--download" in part).removeprefix("proxmox-swarm ")
+    cli(swarm, advised.replace("FILE", "own.sql"))
+    assert "INSERT INTO" in (swarm.project / "own.sql").read_text()

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from proxmox_swarm.compose.shipped.backup_entries import Selection
 from proxmox_swarm.host.storage import PathFacts
 from proxmox_swarm.swarm.data import locations, mounts
 from proxmox_swarm.swarm.data.home_choice import lasting_data, needing_home
@@ -221,4 +222,25 @@ def test_the_report_summarizes_the_series_of_every_release(node):
     assert node.report["series"] == [
         {"key": "v", "first": 86400, "last": 86400, "id": "2" * 8, "node_id": "old", "copy": ""},
         {"key": "/srv/a b", "first": 2 * 86400, "last": 3 * 86400, "id": "4" * 8, "node_id": "y", "copy": "3-4"},
+    ]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "a b",
+        "a,b, c",
+        '"/srv/my files/" b',
+        "/srv/a\\ b,//srv//c/",
+        "/srv/x,y a",
+        "/srv/it's a",
+        "a'b, c",
+        "a#b [x,y]*",
+    ],
+)
+def test_the_plan_and_the_agent_read_a_list_alike(agent, monkeypatch, value):
+    monkeypatch.setenv("BACKUP_VOLUMES", value)
+    existing, planned = ["/srv/x,y", "/srv/it's"], Selection("backup", "BACKUP_VOLUMES", value, is_earlier=False)
+    assert planned.entries(existing) == [
+        entry for entry in agent.variables.entries("BACKUP_VOLUMES", existing) if entry not in existing
     ]
