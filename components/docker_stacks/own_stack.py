@@ -40,7 +40,7 @@ def claim_names(
     stack: StackSpec, services: Mapping[str, Mapping[str, Any]], networks: Collection[str], swarm: SwarmRef
 ) -> Derived:
     """Return the full names of a stack. Raises pulumi.RunError if an earlier stack of the program derives one too."""
-    in_python = [_known_spec(fields) for name, fields in services.items() if name not in stack.services]
+    in_python = [known_spec(fields) for name, fields in services.items() if name not in stack.services]
     derived = Derived.of(stack, in_python, network=networks)
     if root := pulumi.runtime.get_root_resource():
         earlier = _programs.setdefault(root, {}).setdefault(swarm.cluster_id, [])
