@@ -21,7 +21,7 @@ from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.workarounds import init_failed
 from proxmox_swarm.providers.workarounds.wire_values import PROVIDER_KEY, is_unknown, plain
-from proxmox_swarm.providers.workloads import predecessors, service_data
+from proxmox_swarm.providers.workloads import predecessors, service_data, service_writers
 from proxmox_swarm.providers.workloads.service_data import HOMES, PROPOSED
 from proxmox_swarm.swarm.engine import service_view
 from proxmox_swarm.swarm.objects import labels
@@ -87,6 +87,8 @@ class ServiceProvider(Provider[State]):
             replaced = any(self._differs(key, olds, inputs) for key in self.replacing)
             if (replaced or news.get(PREVIEW)) and (reason := _image_problem(olds, inputs, replaced=replaced)):
                 failures.append(CheckFailure("image", reason))
+        if not olds and not is_unknown(news.get("name")):
+            service_writers.announce_writers({}, news)
         return CheckResult({**inputs}, failures)
 
     def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:
@@ -99,7 +101,12 @@ class ServiceProvider(Provider[State]):
         stops_tasks = (
             "replicas" in changed and not is_unknown(news.get("replicas")) and _replicas(news) < _replicas(olds)
         )
-        replaces_tasks = stops_tasks or bool(changed - service_spec.IN_PLACE - {"auth", "cluster_id", HOMES})
+        restarts = bool(changed - service_spec.IN_PLACE - {"auth", "cluster_id", HOMES})
+        replaces_tasks = stops_tasks or restarts
+        if restarts or "constraints" in changed:
+            service_writers.announce_writers(olds, news)
+        if changed:
+            service_writers.announce_job(olds)
         if replaces_tasks or "constraints" in changed or _may_renew(olds):
             service_data.announce_change(olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds))
         return super().on_diff(_id, olds, news)
@@ -141,6 +148,7 @@ class ServiceProvider(Provider[State]):
             return ReadResult(id_, dict(props))
         if found.fields is None:
             return ReadResult(None, {})
+        service_writers.announce_job(props)  # A preview asks no provider about a deletion.
         other = {key: value for key, value in props.items() if key in (*NON_SPEC_INPUTS, PROVIDER_KEY)}
         inputs = {**found.fields, **other}
         outputs = {**inputs, "written": props.get("written"), **service_data.refreshed(props, found.homes)}
@@ -170,7 +178,7 @@ class ServiceProvider(Provider[State]):
         """Remove the service. Keep its volumes: they belong to the Docker stack, and a replacement also calls delete."""
         from proxmox_swarm.swarm.services import deploy
 
-        deploy.remove(swarm_of(props), _id)
+        deploy.remove(swarm_of(props), _id, props["timeout"], predecessors.report)
 
 
 def _is_probe(olds: State) -> bool:
@@ -274,7 +282,7 @@ def _take_over(props: State) -> None:
     if takeover := plain(props.get(predecessors.KEY)):
         swarm = swarm_of(props)
         image_check.check(swarm, _fields(props), auth=props.get("auth") or "", hosts=targets(props["nodes"]))
-        handover.prepare_service(swarm, props["name"], takeover, predecessors.report)
+        handover.prepare_service(swarm, props["name"], takeover, predecessors.report, props["timeout"])
 
 
 def _apply(
@@ -298,6 +306,7 @@ def _apply(
         proposed=service_data.proposed(props),
         former_names=sorted((plain(props.get(predecessors.KEY)) or {}).get("removed") or ()),
         once=bool(props.get("once")),
+        report=predecessors.report,
     )
     spec = waiting.deployed.spec
     held = homes.holding(spec, homes.read(waiting.engine, waiting.deadline)) if homes.is_constrained(spec) else []

@@ -19,6 +19,26 @@ def test_four_steps_have_every_event_and_start_a_longer_run(seed):
     assert steps == data_model.steps(seed, 9)[:4] != data_model.steps("other", 4)
     events = {event for step in steps for event, _ in (step.incident, step.change)}
     assert events >= {*data_model.INCIDENTS, *data_model.CHANGES}
+    assert {step.during_job for step in steps} == {*data_model.DURING_JOB}
+    (slow,) = [kind for kind, service in steps[0].before.services.items() if service.stop > 60]
+    assert steps[0].after.services[slow].release > steps[0].before.services[slow].release
+
+
+def test_a_second_writer_is_a_violation():
+    assert list(data_checks.placed(MODEL, RUNNING | {"named": Reading(WITH_DISK, "token", "token", "a-beside-b")}))
+
+
+@pytest.mark.parametrize(
+    ("log", "is_allowed"),
+    [
+        (["start 1", "end 1", "start 2", "end 2"], True),
+        (["start 1", "start 2", "end 1", "end 2"], False),
+        (["start 1", "stopped 1", "start 2", "end 2"], False),
+        ([], False),
+    ],
+)
+def test_each_run_of_the_job_ends_before_the_next(log, is_allowed):
+    assert (list(data_checks.whole_runs(log)) == []) == is_allowed
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from proxmox_swarm.common.effects import Effect, Topic
@@ -46,14 +47,16 @@ def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterat
         if kind is None:
             continue
         name = step.new.get("name") or step.new.get(f"{kind}_name") or step.name
-        own = {effect.topic: effect for effect in effects if (effect.kind, effect.name) == (kind, name)}
+        about = [effect for effect in effects if (effect.kind, effect.name) == (kind, name)]
+        own = {effect.topic: effect for effect in about}
         if step.operation == "create" and (taken := own.get(Topic.TAKEOVER)):
             secret = {key for key, value in step.new.items() if HIDDEN in str(value)}
             fields = tuple(f.hidden() if f.path.partition(".")[0] in secret else f for f in taken.fields)
             yield Change(taken.impact, kind, (step.name,), taken.text, fields)
         elif step.kind == Kind.SERVICE:
             if change := _service(step, own):
-                yield change
+                remarks = (effect.text for effect in about if effect.topic is Topic.REMARK)
+                yield replace(change, words="; ".join([change.words, *remarks]))
         else:
             listed = changed(_with_subnets_listed(step.old), _with_subnets_listed(step.new))
             fields = tuple(f for f in listed if f.path.partition(".")[0] not in {*PLUMBING_INPUTS, "value", "version"})
@@ -96,7 +99,7 @@ def _images(step: Step) -> Iterator[Change]:
         yield Change(Impact.CHANGE, "image", tuple(new), f"restored on {', '.join(missing)}")
 
 
-def _service(step: Step, topics: Collection[Topic]) -> Change | None:
+def _service(step: Step, topics: Mapping[Topic, Effect]) -> Change | None:
     fields = tuple(f for f in changed(step.old, step.new) if f.path.partition(".")[0] not in PLUMBING_INPUTS)
     subject = ("service", (step.name,))
     if step.operation == "create":
@@ -119,12 +122,19 @@ def _service(step: Step, topics: Collection[Topic]) -> Change | None:
     if shown | hidden <= NO_RESTART_INPUTS | ({"constraints"} if Topic.NO_RESTART in topics else set()):
         return Change(Impact.CHANGE, *subject, "changes; no task restarts", fields)
     if (shown | hidden) - NO_RESTART_INPUTS == {"constraints"}:  # the engine keeps a task whose node still matches
-        return Change(Impact.RESTART, *subject, "moved: only tasks on nodes that no longer match are stopped", fields)
+        how = (
+            topics[Topic.HELD].text if Topic.HELD in topics else "only tasks on nodes that no longer match are stopped"
+        )
+        return Change(Impact.RESTART, *subject, f"moved: {how}", fields)
     generated = [field for field in fields if field.path.startswith("secrets.") and field.new == KNOWN_AFTER_UP]
     reason = (
         ", with the new secret" if generated else ", with a changed secret value" if hidden - NO_RESTART_INPUTS else ""
     )
-    return _restart(step.name, step.new, reason, tuple(field for field in fields if field not in generated))
+    fields = tuple(field for field in fields if field not in generated)
+    if held := topics.get(Topic.HELD):
+        words = f"restarted{reason}; down for as long as it takes to stop and start: {held.text}"
+        return Change(Impact.RESTART, *subject, words, fields)
+    return _restart(step.name, step.new, reason, fields)
 
 
 def _restart(name: str, service: Mapping[str, Any], reason: str, fields: tuple[Field, ...] = ()) -> Change:

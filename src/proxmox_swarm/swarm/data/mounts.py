@@ -9,10 +9,12 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Literal
+from functools import cached_property, lru_cache
+from typing import Literal, NamedTuple
 
+from proxmox_swarm.swarm.data import templates
 from proxmox_swarm.swarm.engine.object_views import Container, Volume
 from proxmox_swarm.swarm.engine.service_view import STACK, ServiceSpec
 from proxmox_swarm.swarm.engine.template_view import TaskTemplate
@@ -30,6 +32,9 @@ _SYSTEM_PATHS = {
     *(f"/etc/{name}" for name in ("os-release", "passwd", "group", "ssl/certs")),
 }
 _SYSTEM_TREES = ("/run", "/var/run", "/dev", "/proc", "/sys", "/lib/modules", "/var/lib/docker/containers")
+#: The ``device`` of an export: ``:/path`` or ``server:/path`` for NFS and Ceph, ``//server/share`` for SMB.
+_EXPORT = re.compile(r"//(?P<smb>[^/]+)(?=/)|(?P<server>[^/]*):(?=/)")
+_IP_ADDRESS = re.compile(r"[0-9.]+|\[?[0-9a-f]*:[0-9a-f:]+\]?")
 #: udisks mounts disks here.
 _MEDIA = "/run/media"
 #: The Docker stack `backup` mounts this volume in place of an NFS export, because a Compose file has no optional mounts.
@@ -64,6 +69,20 @@ class Place(StrEnum):
         return Place.SHARED if name.removeprefix("fuse.") in _NETWORK_FILE_SYSTEMS else Place.UNKNOWN
 
 
+class Folder(NamedTuple):
+    """One way to name the data of a mount. ``server`` is an export's IP address, or "" if it has none or a host name."""
+
+    kind: Literal["path", "volume", "export", "device"]
+    parts: tuple[str, ...]
+    server: str = ""
+
+    def is_within(self, other: Folder) -> bool:
+        """Return whether this folder may be the other one, or be below it. A host name may stand for any server."""
+        is_same_server = self.server == other.server or not (self.server and other.server)
+        is_deep_enough = self.kind == other.kind and len(self.parts) >= len(other.parts)
+        return is_same_server and is_deep_enough and all(map(templates.may_be_equal, self.parts, other.parts))
+
+
 @dataclass(frozen=True)
 class Mount:
     """A mount of a service or container, or a volume on a node. ``source`` is a volume's name or a path on the node."""
@@ -76,8 +95,11 @@ class Mount:
     options: tuple[tuple[str, str], ...] = ()
     #: Whether the volume's driver serves the whole swarm.
     swarm_scope: bool = False
+    #: The folder of the volume that is mounted, or "" for the whole volume.
+    subpath: str = field(default="", compare=False)
 
     @staticmethod
+    @lru_cache(maxsize=4096)
     def of_key(key: str) -> Mount:
         """Return a plain mount of the data with this :attr:`key`."""
         return Mount("bind" if kind_of(key) == "path" else "named", key)
@@ -99,6 +121,35 @@ class Mount:
     def key(self) -> str:
         """The name of the data: an absolute path, or a volume's name. Mounts of the same data have the same key."""
         return self.path or self.source
+
+    @cached_property
+    def folders(self) -> tuple[Folder, ...]:
+        """The names of the data: its volume, and the path, export or device behind it. A tmpfs has none."""
+
+        def parts(path: str) -> tuple[str, ...]:
+            return tuple(filter(None, posixpath.normpath(f"/{path}/{self.subpath}").split("/")))
+
+        options = dict(self.options)
+        device = options.get("device", "")
+        named = (Folder("volume", parts(self.source)),) if self.source and self.kind not in ("bind", "tmpfs") else ()
+        if self.path:
+            return (*named, Folder("path", parts(self.path)))
+        if export := _EXPORT.match(device):
+            flags = dict(flag.partition("=")[::2] for flag in options.get("o", "").split(","))
+            server = flags.get("addr") or export["smb"] or export["server"]
+            return (
+                *named,
+                Folder("export", parts(device[export.end() :]), server * bool(_IP_ADDRESS.fullmatch(server))),
+            )
+        return (*named, Folder("device", parts(device))) if device.startswith("/") else named
+
+    def is_within(self, other: Mount) -> bool:
+        """Return whether this mount's data may be that of the other mount, or a part of it."""
+        return any(own.is_within(folder) for own in self.folders for folder in other.folders)
+
+    def overlaps(self, other: Mount) -> bool:
+        """Return whether two mounts on one node may have data in common. This is the definition of "the same data"."""
+        return self.is_within(other) or other.is_within(self)
 
     @property
     def per_task(self) -> bool:
@@ -187,7 +238,8 @@ class MountEntry(View):
         source = expand(self.source, ".Service.Name", name)
         kinds: dict[str, Kind] = {"bind": "bind", "volume": "named" if source else "anonymous", "cluster": "named"}
         kind, options = kinds.get(self.type, "tmpfs"), tuple(sorted(self.options.items()))
-        return Mount(kind, source, self.target, self.read_only, self.driver, options, self.type == "cluster")
+        subpath, is_cluster = expand(self.subpath, ".Service.Name", name), self.type == "cluster"
+        return Mount(kind, source, self.target, self.read_only, self.driver, options, is_cluster, subpath)
 
 
 def kind_of(key: str) -> Literal["path", "volume"]:
@@ -206,8 +258,8 @@ def is_within(path: str, folder: str) -> bool:
 
 
 def overlap(key: str, other: str) -> bool:
-    """Return whether two keys name the same data, or one is a folder that contains the other."""
-    return is_within(key, other) or is_within(other, key)
+    """Return :meth:`Mount.overlaps` for the data with these keys."""
+    return Mount.of_key(key).overlaps(Mount.of_key(other))
 
 
 def entries(template: TaskTemplate) -> list[MountEntry]:

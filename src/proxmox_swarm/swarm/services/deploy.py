@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.data import homes, shared_data, volumes
+from proxmox_swarm.swarm.data import homes, volumes
 from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine import nodes
 from proxmox_swarm.swarm.engine.access import Access
@@ -24,6 +24,7 @@ from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import digests, homing, image_check, images, next_spec
 from proxmox_swarm.swarm.services.drift import Fields, Observed, Written, differences, live_fields, observe
 from proxmox_swarm.swarm.services.images import ResolvedImage
+from proxmox_swarm.swarm.services.one_writer import Report, Writer, quiet
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus, compute_statuses, error_of
 from proxmox_swarm.swarm.services.rollout.rollback import is_rollback_enabled
@@ -46,6 +47,7 @@ def write(
     proposed: Sequence[Home] = (),
     former_names: Sequence[str] = (),
     once: bool = False,
+    report: Report = quiet,
 ) -> tuple[Written, Convergence]:
     """Create or update a service. Return the fields that the engine changed, and an object that waits for convergence.
 
@@ -53,7 +55,8 @@ def write(
     again even if the service already has that tag. With ``repair``, it is resolved again only if its digest has never run.
     It is never resolved again after a rollback. A recreated service gets the digest that it last ran, also under its
     ``former_names``. The volumes on ``hosts`` are checked against their declaration, and node-local data gets a home,
-    if possible the ``proposed`` one. A job that runs ``once`` gets no second attempt.
+    if possible the ``proposed`` one. A job that runs ``once`` gets no second attempt. ``report`` is told of
+    each wait for a running job or a slow stop, whose time is added to the deadline.
 
     Raises ImageUnavailable before an existing service is changed; SwarmError if the engine rejects the spec; NoManager,
     EngineError.
@@ -82,12 +85,12 @@ def write(
     spec = retry_until(lambda: next_spec.resolve_references(engine, spec), deadline)
     spec = homes.with_constraints(spec, homing.settle(swarm, engine, spec, hosts, proposed, deadline))
     tasks = retry_until(lambda: engine.tasks({"service": [live.id]}), deadline) if live is not None else []
-    shared_data.wait_for_removed(engine, spec, deadline)
+    writer = Writer(engine, deadline, report)
     scaled = has_external_replicas(fields)
     try:
-        if live is not None and _enforce_max_replicas_per_node(engine, live, spec, deadline) and scaled:
+        if live is not None and _enforce_max_replicas_per_node(writer, live, spec) and scaled:
             spec, scaled = spec.with_replicas(live.spec.replicas), False
-        service = retry_until(lambda: _write(engine, spec, auth, scaled=scaled), deadline)
+        service = _write(writer, spec, auth, scaled=scaled)
     except EngineError as error:
         raise SwarmError(
             f"deploying service {name}",
@@ -97,18 +100,25 @@ def write(
             "shows what is running now.",
         ) from error
     convergence = Convergence(
-        engine, swarm.id, service, tasks, deadline, accept, registry_error, is_rollback_enabled(fields)
+        engine, swarm.id, service, tasks, writer.deadline, accept, registry_error, is_rollback_enabled(fields)
     )
     return differences(fields, live_fields(service.spec)), convergence
 
 
-def remove(swarm: Swarm, name: str) -> None:
-    """Remove a service if it exists. Its volumes are kept. Raises NoManager, EngineError."""
+def remove(swarm: Swarm, name: str, timeout: float = MANAGER_TIMEOUT, report: Report = quiet) -> None:
+    """Remove a service if it exists. Its volumes are kept. A running job gets ``timeout`` seconds to end.
+
+    Raises JobIsRunning, NoManager, EngineError.
+    """
     deadline = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(deadline).engine
-    if (live := retry_until(lambda: _find(engine, name), deadline)) and ONE_OFF not in live.spec.labels:
+    if (live := retry_until(lambda: _find(engine, name), deadline)) is None:
+        return
+    if ONE_OFF not in live.spec.labels:
         none_if_missing(lambda: digests.remember_if_ran(engine, live, deadline))
-    retry_until(lambda: _remove(engine, name), deadline)
+    writer = Writer(engine, swarm.deadline(max(timeout, MANAGER_TIMEOUT)), report)
+    writer.remove(live)
+    writer.wait_for_removed(live)
 
 
 def halt_failed_job(engine: EngineApi, name: str, deadline: Deadline) -> None:
@@ -155,10 +165,6 @@ def outcome_of(status: ServiceStatus) -> str:
 
 def _find(engine: EngineApi, name: str) -> Service | None:
     return none_if_missing(lambda: engine.service(name))
-
-
-def _remove(engine: EngineApi, name: str) -> None:
-    none_if_missing(lambda: engine.remove("services", name))
 
 
 def _kept_image(
@@ -210,23 +216,36 @@ def _never_runs(engine: EngineApi, live: Service) -> bool:
     return "running" not in states and not states.isdisjoint(("failed", "rejected"))
 
 
-def _write(engine: EngineApi, spec: ServiceSpec, auth: str, *, scaled: bool) -> Service:
+def _write(writer: Writer, spec: ServiceSpec, auth: str, *, scaled: bool) -> Service:
     """Create the service or replace its spec, and return the resulting service.
 
     With ``scaled``, the service is scaled externally and keeps its current number of replicas.
     """
-    live = _find(engine, spec.name)
+    engine = writer.engine
+
+    def declared(live: Service) -> ServiceSpec | None:
+        replicas = without_temporary(live.spec).replicas
+        merged = next_spec.merge_live(spec.with_replicas(replicas) if scaled else spec, live.spec)
+        return (
+            None if _is_applied(engine, live, merged, auth) else next_spec.reuse_live_parts(engine, merged, live.spec)
+        )
+
+    def create() -> Service:
+        # A request that timed out may have created it.
+        return _find(engine, spec.name) or engine.service(engine.make("services", spec.raw, auth=auth))
+
+    live = retry_until(lambda: _find(engine, spec.name), writer.deadline)
     if live is not None and live.spec.mode != spec.mode:  # the engine cannot change a service's mode
-        _remove(engine, spec.name)
-        live = None
-    if live is None:
-        return engine.service(engine.make("services", spec.raw, auth=auth))
-    replicas = without_temporary(live.spec).replicas
-    merged = next_spec.merge_live(spec.with_replicas(replicas) if scaled else spec, live.spec)
-    if not _is_applied(engine, live, merged, auth):
-        written = next_spec.reuse_live_parts(engine, merged, live.spec)
-        engine.service_update(live.id, live.version, written.raw, auth=auth)
-    return engine.service(live.id)
+        writer.remove(live)
+    elif live is not None:
+        try:
+            writer.update(live.id, declared, auth=auth)
+            return retry_until(lambda: engine.service(live.id), writer.deadline)
+        except EngineError:
+            if retry_until(lambda: _find(engine, spec.name), writer.deadline):
+                raise  # Otherwise a user has removed it meanwhile, for example because it is a job that hangs.
+    writer.wait_for_data(spec)
+    return retry_until(create, writer.deadline)
 
 
 def _is_applied(engine: EngineApi, live: Service, spec: ServiceSpec, auth: str) -> bool:
@@ -269,14 +288,14 @@ def _check_volumes(
         )
 
 
-def _enforce_max_replicas_per_node(engine: EngineApi, live: Service, spec: ServiceSpec, deadline: Deadline) -> bool:
+def _enforce_max_replicas_per_node(writer: Writer, live: Service, spec: ServiceSpec) -> bool:
     """Stop the tasks that exceed a lowered ``max_replicas_per_node``, and return whether the service was scaled down.
 
     The engine applies that limit only to new tasks. When a service is scaled down, however, it stops tasks on the nodes
     that have the most (swarmkit manager/orchestrator/replicated/services.go). The other tasks keep running, and the
     update that follows restores the number of replicas.
     """
-    max_per_node = spec.template.max_per_node
+    engine, max_per_node = writer.engine, spec.template.max_per_node
     if not max_per_node or live.spec.mode != "replicated":
         return False
 
@@ -284,13 +303,10 @@ def _enforce_max_replicas_per_node(engine: EngineApi, live: Service, spec: Servi
         tasks = [task for task in engine.tasks({"service": [live.id]}) if task.desired_state == "running"]
         return list(Counter(task.node_id for task in tasks if task.node_id).values())
 
-    def scale(replicas: int) -> None:
-        current = engine.service(live.id)
-        engine.service_update(live.id, current.version, current.spec.with_replicas(replicas).raw)
-
-    counts = retry_until(tasks_by_node, deadline)
+    counts = retry_until(tasks_by_node, writer.deadline)
     if max(counts, default=0) <= max_per_node:
         return False
-    retry_until(lambda: scale(sum(min(count, max_per_node) for count in counts)), deadline)
+    writer.update(live.id, lambda current: current.spec.with_replicas(sum(min(n, max_per_node) for n in counts)))
+    deadline = writer.deadline
     deadline.poll(lambda: max(retry_until(tasks_by_node, deadline), default=0) <= max_per_node or None)
     return True

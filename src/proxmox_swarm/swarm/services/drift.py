@@ -86,8 +86,8 @@ def observe(
 
 
 def live_fields(spec: ServiceSpec) -> dict[str, Any]:
-    """Return the fields of a live spec without what is never declared: the restart counter and the homes' constraints."""
-    fields = fields_of(with_constraints(spec).raw)
+    """Return the fields of a live spec without what is never declared: the restart counter, the homes and a hold."""
+    fields = fields_of(with_constraints(spec.released()).raw)
     fields.pop("force_update", None)
     return fields
 

@@ -15,10 +15,11 @@ from proxmox_swarm.swarm.engine.api import EngineApi, Json
 from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import network_users, networks
 from proxmox_swarm.swarm.services import digests
+from proxmox_swarm.swarm.services.one_writer import Writer
 
 TIMEOUT = 90.0
 #: Seconds to find a manager when reporting which services are down.
@@ -27,20 +28,20 @@ REPORT_TIMEOUT = 10.0
 Say = Callable[[str], None]
 
 
-def prepare_service(swarm: Swarm, name: str, predecessors: Json, say: Say) -> None:
+def prepare_service(swarm: Swarm, name: str, predecessors: Json, say: Say, timeout: float = TIMEOUT) -> None:
     """Prepare for a service: delete its ``removed`` predecessors, and unpublish the ``ports`` of the others.
 
-    Raises SwarmError.
+    A predecessor that is a running job gets ``timeout`` seconds to end. Raises SwarmError.
     """
-    deadline = swarm.deadline(TIMEOUT)
-    engine = swarm.manager(deadline).engine
+    deadline = swarm.deadline(max(timeout, TIMEOUT))
+    writer = Writer(swarm.manager(deadline).engine, deadline, say)
     for old, resource in sorted((predecessors.get("removed") or {}).items()):
-        if retry_until(partial(_remove, engine, old, deadline), deadline):
+        if _remove(writer, old):
             say(f"removed service {old}: {name} takes over its {resource}")
     for holder, ports in sorted((predecessors.get("ports") or {}).items()):
-        if retry_until(partial(_unpublish, engine, holder, ports), deadline):
+        if _unpublish(writer, holder, ports):
             say(f"{form(ports, 'port')} {', '.join(ports)} {form(ports, 'moves', 'move')} from {holder} to {name}")
-        _wait_for_release(engine, holder, ports, deadline)
+        _wait_for_release(writer.engine, holder, ports, writer.deadline)
 
 
 def prepare_network(swarm: Swarm, name: str, predecessors: Mapping[str, Json], say: Say) -> None:
@@ -52,15 +53,16 @@ def prepare_network(swarm: Swarm, name: str, predecessors: Mapping[str, Json], s
     deadline = swarm.deadline(TIMEOUT)
     engine = swarm.manager(deadline).engine
     retry_until(lambda: network_users.require_only(engine, predecessors, swarm.managers, swarm.access), deadline)
+    writer = Writer(engine, deadline, say)
     for old, entry in sorted(predecessors.items()):
-        network = retry_until(partial(network_users.find, engine, entry["id"]), deadline)
+        network = retry_until(partial(network_users.find, engine, entry["id"]), writer.deadline)
         if network is None:
             continue
-        for service in retry_until(partial(network_users.services_on, engine, network), deadline):
-            if service in (entry.get("services") or ()) and retry_until(
-                partial(_remove, engine, service, deadline), deadline
-            ):
-                say(f"stopped service {service}: it is attached to network {old}")
+        attached = retry_until(partial(network_users.services_on, engine, network), writer.deadline)
+        removed = [live for one in attached if one in (entry.get("services") or ()) and (live := _remove(writer, one))]
+        for live in removed:
+            writer.wait_for_removed(live)
+            say(f"stopped service {live.name}: it is attached to network {old}")
         networks.remove(swarm, entry["id"])
         say(f"removed network {old}: {name} takes over its subnet")
 
@@ -83,20 +85,23 @@ def _find(engine: EngineApi, name: str) -> Service | None:
     return found if found is not None and found.name == name else None
 
 
-def _remove(engine: EngineApi, name: str, deadline: Deadline) -> bool:
-    if (live := _find(engine, name)) is not None:
-        none_if_missing(partial(digests.remember_if_ran, engine, live, deadline))
-        none_if_missing(partial(engine.remove, "services", live.id))
-    return live is not None
+def _remove(writer: Writer, name: str) -> Service | None:
+    if (live := retry_until(partial(_find, writer.engine, name), writer.deadline)) is not None:
+        none_if_missing(partial(digests.remember_if_ran, writer.engine, live, writer.deadline))
+        writer.remove(live)
+    return live
 
 
-def _unpublish(engine: EngineApi, name: str, ports: Collection[str]) -> bool:
-    if (live := _find(engine, name)) is None:
+def _unpublish(writer: Writer, name: str, ports: Collection[str]) -> bool:
+    def without_ports(live: Service) -> ServiceSpec | None:
+        moving = [port for port in live.spec.ports if str(port) in ports]
+        return live.spec.without_ports(moving) if moving else None
+
+    live = retry_until(partial(_find, writer.engine, name), writer.deadline)
+    if live is None or without_ports(live) is None:
         return False
-    moving = [port for port in live.spec.ports if str(port) in ports]
-    if moving:
-        none_if_missing(partial(engine.service_update, live.id, live.version, live.spec.without_ports(moving).raw))
-    return bool(moving)
+    none_if_missing(partial(writer.update, live.id, without_ports))
+    return True
 
 
 def _wait_for_release(engine: EngineApi, name: str, ports: Collection[str], deadline: Deadline) -> None:

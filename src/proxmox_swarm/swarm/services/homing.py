@@ -17,9 +17,10 @@ from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.objects.placement import may_run
+from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 
@@ -115,14 +116,17 @@ def _constrain(engine: EngineApi, name: str, held: Sequence[Home], survey: Surve
     The engine keeps a task whose node meets the new constraints (swarmkit manager/orchestrator/task.go, IsTaskDirty).
     """
 
-    def attempt() -> None:
-        live = engine.service(name)
+    def with_homes(live: Service) -> ServiceSpec | None:
         spec = live.spec
         keys = {mount.key for mount in needing_home(spec)}
         added = [h for h in held if h.key in keys and h.node in survey.nodes and may_run(spec, survey.nodes[h.node])]
         wanted = homes.with_constraints(spec, [*homes.holding(spec, survey.homes), *added])
-        if added and wanted != spec and not spec.is_job:
-            engine.service_update(live.id, live.version, wanted.raw)
+        return wanted if added and wanted != spec and not spec.is_job else None
+
+    def attempt() -> None:
+        # A held service stays stopped: the write that releases it brings the constraints.
+        if not (live := retry_until(lambda: engine.service(name), deadline)).spec.is_held:
+            Writer(engine, deadline).update(live.id, with_homes)
 
     if held and name in survey.services:
-        none_if_missing(lambda: retry_until(attempt, deadline))
+        none_if_missing(attempt)

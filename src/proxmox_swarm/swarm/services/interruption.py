@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from proxmox_swarm.swarm.data import mounts
-from proxmox_swarm.swarm.data.mounts import Place
+from proxmox_swarm.swarm.data import shared_data
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
@@ -14,8 +13,7 @@ from proxmox_swarm.swarm.services.rollout import lifetime
 
 def writes_data(spec: ServiceSpec) -> bool:
     """Return whether the service has a writable mount that a second task could corrupt."""
-    shared = (mount for mount in mounts.of_service(spec) if not mount.read_only and not mount.per_task)
-    return any(mount.place() not in (Place.TEMPORARY, Place.SYSTEM) for mount in shared)
+    return bool(shared_data.written(spec.template, spec.name))
 
 
 def on(snapshot: Snapshot, node: Node) -> dict[str, str]:

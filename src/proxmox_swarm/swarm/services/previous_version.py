@@ -1,4 +1,4 @@
-"""Keep a service's previous version through a drain or a restore.
+"""Keep a service's previous version through a drain, a restore or a hold.
 
 The engine keeps only the spec before the last write, and a drain writes twice (:mod:`extra_task`). The drain therefore
 first copies the previous spec to a Docker config, which has the same readers as the spec itself.
@@ -38,6 +38,11 @@ def services(engine: EngineApi) -> list[Service]:
     return [_restored(engine, service) for service in engine.services()]
 
 
+def of(engine: EngineApi, service: Service) -> ServiceSpec | None:
+    """Return the spec that a rollback must restore, or None if there is none."""
+    return _restored(engine, service).previous_spec
+
+
 def prepare_rollback(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
     """Give the saved version back to the engine. This starts replacing tasks, so the rollback must follow at once."""
 
@@ -46,7 +51,7 @@ def prepare_rollback(engine: EngineApi, service_id: str, deadline: Deadline) -> 
             engine.service_update(service_id, live.version, spec.raw)
 
     service = retry_until(partial(engine.service, service_id), deadline)
-    if (saved := _restored(engine, service).previous_spec) and saved != service.previous_spec:
+    if (saved := of(engine, service)) and saved != service.previous_spec:
         for spec in (saved, without_temporary(service.spec)):
             retry_until(partial(write, spec), deadline)
 
@@ -62,7 +67,8 @@ def remove_outdated(engine: EngineApi, live: Sequence[Service]) -> None:
 def _is_overwritten(service: Service) -> bool:
     """Return whether the service's last write was only a temporary change, or its undoing."""
     spec, previous = service.spec, service.previous_spec
-    if previous is None or {EXTRA_TASK, STOPPED}.isdisjoint({*spec.labels, *previous.labels}):
+    is_hold = (spec.is_held or service.was_held) and not service.update.is_rollback
+    if previous is None or not (is_hold or {EXTRA_TASK, STOPPED} & {*spec.labels, *previous.labels}):
         return False
     spec, previous = without_temporary(spec), without_temporary(previous)
     return previous.is_same_version(spec) and previous.labels == spec.labels

@@ -24,6 +24,7 @@ from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.objects import placement
 from proxmox_swarm.swarm.services import restart
+from proxmox_swarm.swarm.services.one_writer import Report, quiet
 from proxmox_swarm.swarm.services.restart_loss import LocalData
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
@@ -89,7 +90,7 @@ def uneven(snapshot: Snapshot, hosts: Sequence[Target], access: Access) -> tuple
     return tuple(plan for plan in _plans(snapshot, hosts, access) if not plan.skip_reason)
 
 
-def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
+def even_out(swarm: Swarm, chosen: Plan, *, timeout: float, report: Report = quiet) -> Outcome:
     """Restart the tasks of one service, so that the scheduler places them again, and wait until its update has completed.
 
     Raises SwarmError if the update is paused, is rolled back, or takes longer than ``timeout`` seconds; NoManager,
@@ -103,7 +104,7 @@ def even_out(swarm: Swarm, chosen: Plan, *, timeout: float) -> Outcome:
     if before.skip_reason:  # The service was rebalanced or has failed since the plan was made.
         return Outcome(before.spread, before.spread, 0, before.skip_reason == EVEN)
     placed = {task.slot: task.node_id for task in snapshot.serving(service)}
-    force_update(engine, chosen.service_id, deadline)
+    deadline = force_update(engine, chosen.service_id, deadline, report)
     try:
         restart.wait(engine, swarm.id, service, snapshot.tasks_of(service), deadline)
     except ServiceNotConverged as error:

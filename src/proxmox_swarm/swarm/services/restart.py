@@ -12,12 +12,13 @@ from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import accepted_tasks
+from proxmox_swarm.swarm.services.one_writer import Report, quiet
 from proxmox_swarm.swarm.services.rollout.converge import Convergence
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.services.rollout.stuck_update import force_update
 
 
-def restart(swarm: Swarm, name: str, *, timeout: float) -> ServiceStatus:
+def restart(swarm: Swarm, name: str, *, timeout: float, report: Report = quiet) -> ServiceStatus:
     """Restart every task of a service according to its update policy, wait for it to converge, and return its status.
 
     Raises ServiceNotConverged after ``timeout`` seconds; SwarmError if the service does not exist; NoManager, EngineError.
@@ -32,7 +33,7 @@ def restart(swarm: Swarm, name: str, *, timeout: float) -> ServiceStatus:
             hint="Deploy its stack again: `proxmox-swarm stacks up`.",
         )
     earlier = retry_until(lambda: engine.tasks({"service": [service.id]}), deadline)
-    force_update(engine, service.id, deadline)
+    deadline = force_update(engine, service.id, deadline, report)
     return wait(engine, swarm.id, service, earlier, deadline)
 
 

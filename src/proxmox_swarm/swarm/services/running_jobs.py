@@ -6,7 +6,7 @@ manager/controlapi/service.go, UpdateService; manager/orchestrator/jobs/replicat
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from proxmox_swarm.common.deadline import Deadline
@@ -52,6 +52,15 @@ def find(snapshot: Snapshot, concerns: Callable[[Task], bool]) -> list[RunningJo
     return sorted({RunningJob(names[task.service_id], nodes[task.node_id]) for task in known})
 
 
+def advice(jobs: Sequence[RunningJob]) -> str:
+    """Return what to do about jobs that keep a command from running."""
+    names = " ".join(sorted({job.name for job in jobs}))
+    return (
+        "No job was stopped. Run this command again later. To stop a job that hangs, first run "
+        f"`docker service rm {names}` on a manager."
+    )
+
+
 def wait(
     engine: EngineApi, concerns: Callable[[Task], bool], action: str, deadline: Deadline, report: Callable[[str], None]
 ) -> None:
@@ -64,13 +73,8 @@ def wait(
         report(f"waiting up to {deadline.left:.0f} s for the running {form(jobs, 'job')} {', '.join(map(str, jobs))}")
     while jobs:
         if deadline.over:
-            names = sorted({job.name for job in jobs})
-            raise JobIsRunning(
-                action,
-                cause=f"the {form(jobs, 'job')} {', '.join(map(str, jobs))} {form(jobs, 'is', 'are')} still running",
-                hint="No job was stopped. Run this command again later. To stop a job that hangs, first run "
-                f"`docker service rm {' '.join(names)}` on a manager.",
-            )
+            cause = f"the {form(jobs, 'job')} {', '.join(map(str, jobs))} {form(jobs, 'is', 'are')} still running"
+            raise JobIsRunning(action, cause=cause, hint=advice(jobs))
         deadline.clock.sleep(POLL)
         if not (jobs := running()):  # A job with several completions has no task for a moment between two of them.
             deadline.clock.sleep(POLL)

@@ -13,8 +13,9 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Literal
 
-from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.swarm.data import shared_data
+from proxmox_swarm.swarm.data.home_choice import is_single
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -26,6 +27,7 @@ from proxmox_swarm.swarm.services import last_deployment, previous_version
 from proxmox_swarm.swarm.services.drift import live_fields
 from proxmox_swarm.swarm.services.images import is_built
 from proxmox_swarm.swarm.services.last_deployment import Change, Record
+from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout import health, lifetime, rollback
 from proxmox_swarm.swarm.services.rollout.converge import REPORT, has_converged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -99,7 +101,7 @@ def plan(swarm: Swarm, names: Sequence[str], records: Mapping[str, Record]) -> P
 
 
 def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[str], None]) -> Iterator[Result]:
-    """Start all rollbacks, then yield each service's result. If this is interrupted, the swarm still completes them.
+    """Start all rollbacks, then yield each service's result. The swarm completes those that have started.
 
     Raises SwarmError before any change if a service has changed since the plan was made.
     """
@@ -112,13 +114,19 @@ def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[s
             cause=f"another command changed the {form(changed, 'service')} after the rollback was planned",
             hint="Nothing was rolled back. Run this command again to see the new plan.",
         )
-    for step in steps:
-        previous_version.prepare_rollback(engine, step.change.service.id, deadline)
-        rollback.start(engine, step.change.service.id, deadline)
+    writer = Writer(engine, deadline, report)
+
+    def is_rolling(step: Step) -> bool:
+        spec = step.change.service.spec
+        return shared_data.would_overlap(spec.template, spec) and not is_single(spec)
+
+    # Starting a held service's rollback takes until it has stopped, and nothing is watched meanwhile.
+    for step in sorted(steps, key=lambda step: (is_rolling(step), step.change.service.spec.template.stop_grace_period)):
+        rollback.start(writer, step.change.service.id)
     waiting, reported = {step.change.service.id for step in steps}, swarm.clock.now()
     while waiting:
-        last_round, due = deadline.over, swarm.clock.now() - reported >= REPORT
-        for result, ended in _results(engine, waiting, deadline):
+        last_round, due = writer.deadline.over, swarm.clock.now() - reported >= REPORT
+        for result, ended in _results(writer, waiting):
             if ended or last_round:
                 waiting.remove(result.status.service_id)
                 yield result
@@ -129,14 +137,16 @@ def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[s
             swarm.clock.sleep(rollback.POLL)
 
 
-def _results(engine: EngineApi, ids: set[str], deadline: Deadline) -> list[tuple[Result, bool]]:
+def _results(writer: Writer, ids: set[str]) -> list[tuple[Result, bool]]:
     """Return each service's current result, and whether its rollback has ended."""
-    snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
+    snapshot = retry_until(lambda: Snapshot.read(writer.engine), writer.deadline)
     services = [service for service in snapshot.services if service.id in ids]
     if len(services) < len(ids):
         raise SwarmError(
             "rolling back", cause="a service was removed during the rollback", hint="Run `up` to deploy it again."
         )
+    if [service for service in services if writer.watch(service)]:
+        return _results(writer, ids)
     found = []
     for service in services:
         (status,) = health.compute_statuses([service], snapshot.tasks, snapshot.nodes)
@@ -149,7 +159,7 @@ def _results(engine: EngineApi, ids: set[str], deadline: Deadline) -> list[tuple
 def _step(change: Change, existing: set[str], services: Sequence[Service]) -> Step:
     service, record = change.service, change.record
     if service.update.is_rollback:
-        return Step(change, "done")
+        return Step(change, "back" if service.spec.is_held else "done")
     if (restored := service.previous_spec) is None:
         return Step(change, "new")
     spec = (lifetime.as_long_running(service) if record and record.kept_running else service).spec

@@ -18,6 +18,8 @@ class Reading:
     node: str
     found: str
     written: str
+    #: What a container has reported about a second writer since the last reading.
+    beside: str = ""
 
     @property
     def is_lost(self):
@@ -39,8 +41,22 @@ def kept(readings, announced=()):
             yield f"{kind} on {reading.node} reads {reading.found!r} instead of {reading.written!r}, without notice"
 
 
+def one_writer(readings):
+    for kind, reading in readings.items():
+        if reading.beside:
+            yield f"{kind} had two writers: {reading.beside}"
+
+
+def whole_runs(log):
+    """Each run of the job has ended by itself before the next one started."""
+    releases = [line.split()[-1] for line in log if line.startswith("start")]
+    if not releases or log != [f"{word} {release}" for release in releases for word in ("start", "end")]:
+        yield f"a run of the job was cut short, or overlapped another: {log}"
+
+
 def placed(model, readings, waiting=()):
     """Every service runs where its constraint says, except those that must wait for their node."""
+    yield from one_writer(readings)
     for kind, service in model.services.items():
         node = readings[kind].node if kind in readings else None
         if (node is None) != (kind in waiting) or (node and service.pin not in (None, node)):

@@ -23,6 +23,26 @@ SHARED_FOLDER, SOURCES = "/mnt/nas", 9
 #: The events that happen without Pulumi, and those that `up` applies. `resize` restarts the VM.
 INCIDENTS, CHANGES = ("outage", "restart", "drain"), ("rebuild", "resize", "removal")
 
+#: The seconds that a slow container needs after SIGTERM. Swarm waits for 60.
+SLOW_STOP = 70
+#: The kinds that may stop slowly: one with a home, and one that a drain starts on another node.
+SLOW_KINDS = ("named", "shared")
+#: Each container writes its name to /data/writer.KIND every second, and reports a name that another has put in between.
+WRITER = """
+mine=/data/writer.$KIND; left=100000; trap 'left=$STOP' TERM; echo $HOSTNAME > $mine
+while [ $left -gt 0 ]; do
+  sleep 1 & wait; left=$((left - 1)); other=$(cat $mine); echo $HOSTNAME > $mine
+  if [ -n "$other" -a "$other" != $HOSTNAME ]; then echo $other-beside-$HOSTNAME > /data/beside.$KIND; fi
+done
+""".replace("$", "$$")
+#: The job logs its start and its end. It runs until a file named after its release exists.
+JOB = """
+cd /data; trap 'echo stopped $RELEASE >> jobs; exit 1' TERM; echo start $RELEASE >> jobs
+until [ -e finish.$RELEASE ]; do sleep 1 & wait; done; echo end $RELEASE >> jobs
+""".replace("$", "$$")
+#: What begins while the job runs.
+DURING_JOB = ("deploy", "drain")
+
 
 @dataclass
 class Service:
@@ -30,6 +50,7 @@ class Service:
     pin: str | None = None
     source: int = 1
     release: int = 1
+    stop: int = 0
 
 
 @dataclass
@@ -38,6 +59,9 @@ class Model:
     services: dict[str, Service]
     #: The settings of each declared node.
     nodes: dict[str, dict] = field(default_factory=lambda: {node: {} for node in NODES})
+
+    #: The release of the job, which is in a stack of its own.
+    job: int = 0
 
     def name(self, kind):
         return f"{STACK}_{self.services[kind].name}"
@@ -55,8 +79,9 @@ class Model:
             volumes |= declared
             services[service.name] = {
                 "image": IMAGE_WITH_VOLUME if kind == "image" else IMAGE,
-                "command": ["sh", "-c", "trap 'exit 0' TERM; sleep 100000 & wait"],
-                "environment": {"KIND": kind, "RELEASE": str(service.release)},
+                "command": ["sh", "-c", WRITER],
+                "stop_grace_period": "2m" if service.stop else "10s",
+                "environment": {"KIND": kind, "RELEASE": str(service.release), "STOP": str(service.stop)},
                 "volumes": mounts,
                 "deploy": {
                     "endpoint_mode": "dnsrr",
@@ -67,6 +92,16 @@ class Model:
                 },
             }
         return {"services": services, "volumes": volumes}
+
+    def job_compose(self):
+        job = {
+            "image": IMAGE,
+            "command": ["sh", "-c", JOB],
+            "environment": {"RELEASE": str(self.job)},
+            "volumes": [f"{SHARED_FOLDER}:/data"],
+            "deploy": {"mode": "replicated-job", "endpoint_mode": "dnsrr", "restart_policy": {"condition": "none"}},
+        }
+        return {"services": {"migrate": job}}
 
     def _mounts(self, kind):
         key = self.key(kind)
@@ -107,6 +142,8 @@ class Step:
     incident: tuple[str, str]
     change: tuple[str, str]
     edits: list[str]
+    #: What begins while the job runs, before the moves.
+    during_job: str
 
     @property
     def plain(self):
@@ -115,13 +152,16 @@ class Step:
 
     @property
     def transitions(self):
-        return [" of ".join(self.incident), " of ".join(self.change), *self.edits]
+        return [f"{self.during_job} during a job", " of ".join(self.incident), " of ".join(self.change), *self.edits]
 
 
 def steps(seed, count, edits=4):
     """Return steps 1 to `count`. The first four have every event, and a longer run starts like a shorter one."""
     rng = random.Random(seed)
     model = Model({kind: Service(kind) for kind in KINDS})
+    own = random.Random(f"{seed} writers")  # These choices do not shift those of the node events.
+    model.services[slow := own.choice(SLOW_KINDS)].stop = SLOW_STOP
+    during_job = _shuffled(own, DURING_JOB)
     incidents, changes, found = _shuffled(rng, INCIDENTS), _shuffled(rng, CHANGES), []
     for number in range(1, count + 1):
         before, model = model, copy.deepcopy(model)
@@ -133,7 +173,11 @@ def steps(seed, count, edits=4):
         change = _change_node(rng, model, changes, node)
         staying = [node for node in model.nodes if node in before.nodes]
         applied = [_edit(rng, model, kind, staying, number) for kind in rng.sample(KINDS, edits)]
-        found.append(Step(number, before, model, moves, (incident, node), change, applied))
+        if number % 2:
+            model.services[slow].release += 1
+            applied.append(f"slow stop: {slow}")
+        model.job += 2
+        found.append(Step(number, before, model, moves, (incident, node), change, applied, next(during_job)))
     return found
 
 

@@ -16,7 +16,7 @@ from tests.lab.stacks.transitions.data_model import FOLDERS, IMAGE, IMAGE_WITH_V
 NAS, SETTLE = "192.168.4.101", 180
 #: SSHFS is a network file system that needs no kernel module except FUSE. Nodes get its program from the second port.
 SERVE = """set -e
-cat > /srv/sshfs.tar.gz; install -d -o nobody /srv/export
+cat > /srv/sshfs.tar.gz; install -d -o nobody /srv/export; touch /srv/export/finish.0
 serve() { port=$1; shift; systemd-run --uid nobody systemd-socket-activate --listen $port --accept --inetd "$@"; }
 serve 7001 /usr/lib/openssh/sftp-server; serve 7002 cat /srv/sshfs.tar.gz
 """
@@ -36,8 +36,11 @@ RequiredBy=docker.service
 UNIT
 systemctl enable --now nas.service
 """
-#: Prints the service's kind and its last token, and then writes the next token.
-PROBE = "echo $KIND $(cat /data/$KIND 2>/dev/null); echo $0 | dd of=/data/$KIND conv=fsync 2>/dev/null"
+#: Prints the service's kind, its last token and any report of a second writer, and then writes the next token.
+PROBE = (
+    "echo $KIND,$(cat /data/$KIND 2>/dev/null),$(cat /data/beside.$KIND 2>/dev/null); rm -f /data/beside.$KIND; "
+    "echo $0 | dd of=/data/$KIND conv=fsync 2>/dev/null"
+)
 
 
 class DataSite(Project):
@@ -61,15 +64,22 @@ class DataSite(Project):
         )
 
     def write(self, model):
+        (self.project / "job.json").write_text(json.dumps(model.job_compose()))
         (self.project / "app.json").write_text(json.dumps(model.compose()))
         self.declare(
             nodes={node: model.nodes.get(node) for node in NODES},
             cluster={"hooks": {"beforeJoin": BEFORE_JOIN}},
-            stacks={data_model.STACK: {"file": "app.json"}},
+            stacks={data_model.STACK: {"file": "app.json"}, "job": {"file": "job.json"}},
         )
 
     def command(self, *words, check=True):
         return self.exec("proxmox-swarm", *words, check=check, timeout=1500)
+
+    def job_log(self):
+        return self.ssh(ADDRESS[MANAGER], f"cat {SHARED_FOLDER}/jobs", check=False).splitlines()
+
+    def finish_job(self, release):
+        self.ssh(ADDRESS[MANAGER], f"touch {SHARED_FOLDER}/finish.{release}")
 
     def pin_host_keys(self):
         """Trust the host keys in the stack's outputs. Plain Pulumi does not add a new node's key."""
@@ -100,8 +110,8 @@ class DataSite(Project):
         script = f"set -e; for id in $(docker ps -q); do docker exec $id sh -c {shlex.quote(PROBE)} {token}; done"
         for node in nodes:
             for line in self.ssh(ADDRESS[node], script).splitlines():
-                kind, _, found = line.partition(" ")
+                kind, found, beside = line.split(",")
                 assert kind not in readings, f"{kind} runs on both {node} and {readings[kind].node}"
-                readings[kind] = Reading(node, found, self.written.get(kind, ""))
+                readings[kind] = Reading(node, found, self.written.get(kind, ""), beside)
                 self.written[kind], self.last_node[kind] = token, node
         return readings

@@ -16,7 +16,7 @@ from tests.lab.project import ADDRESS, VM_ID
 from tests.lab.stacks.transitions import advice, data_checks, data_model
 from tests.lab.stacks.transitions.data_model import KINDS, LOCAL, MANAGER, PER_TASK, WITH_DISK
 from tests.lab.stacks.transitions.data_site import SETTLE, DataSite
-from tests.lab.support import until
+from tests.lab.support import kill, until
 
 pytestmark = [pytest.mark.scenario, pytest.mark.long]
 
@@ -48,6 +48,40 @@ def observe(swarm, model, without=None):
 
 def kinds_on(swarm, node):
     return [kind for kind in KINDS if swarm.last_node.get(kind, "") == node]
+
+
+def running_job(swarm, step):
+    """Kill a deployment while its job runs, and start another command. The job ends only after that command has said so."""
+    release, log = step.before.job + 1, swarm.folder / "during-job.log"
+    swarm.write(replace(step.before, job=release))
+    first = swarm.start("proxmox-swarm", "deploy", "job", "--yes", "--stack", "lab", log=log)
+    try:
+        until(lambda: f"start {release}" in swarm.job_log(), SETTLE * 2, "the job runs")
+    finally:
+        kill(swarm, first.pid, whole_group=True)
+        first.wait()
+    node = swarm.ssh(ADDRESS[MANAGER], "docker service ps job_migrate --format '{{.Node}}'").split()[0]
+    print(f"  {step.during_job} while the job runs on {node}")
+    swarm.write(replace(step.before, job=step.after.job))
+    swarm.finish_job(step.after.job)
+    words = ("deploy", "job", "--yes") if step.during_job == "deploy" else ("drain", node, "--reason", "test")
+    second = swarm.start("proxmox-swarm", *words, "--stack", "lab", log=log)
+
+    def is_waiting():
+        return any(
+            "job_migrate" in line and "waiting" in line and node in line for line in log.read_text().splitlines()
+        )
+
+    try:
+        until(lambda: is_waiting() or second.poll() is not None, SETTLE * 2, "the command waits for the job")
+    finally:
+        swarm.finish_job(release)
+        if second.wait(1500):
+            pytest.fail(log.read_text())
+    if step.during_job == "drain":
+        swarm.command("undrain", node)
+        yield from data_checks.kept((yield from observe(swarm, step.before)), PER_TASK)
+    yield from data_checks.whole_runs(swarm.job_log())
 
 
 def move(swarm, step):
@@ -111,7 +145,7 @@ def change(swarm, step):
 
 def test_new_data_goes_to_the_data_disk_and_volumes_of_tasks_get_a_warning(swarm, tmp_path):
     swarm.prepare(tmp_path)
-    model = STEPS[0].before
+    model = replace(STEPS[0].before, job=0)
     swarm.write(model)
     done = swarm.command("up", "--yes")
     warnings = [line for line in (done.stdout + done.stderr).splitlines() if "starts empty whenever" in line]
@@ -125,6 +159,6 @@ def test_new_data_goes_to_the_data_disk_and_volumes_of_tasks_get_a_warning(swarm
 def test_step(swarm, step):
     replay = f"make test-transitions ONLY=node_events SEED={SEED} EDITS={EDITS} FIRST={FIRST} STEPS={step.number}"
     print(f"\nseed {SEED}, step {step.number}, {len(step.transitions)} transitions: {replay}")
-    for phase in (move, incident, change):
+    for phase in (running_job, move, incident, change):
         if found := list(phase(swarm, step)):
             pytest.fail("\n".join([*found, "", f"{replay}, in the {phase.__name__} of:", *step.transitions]), False)

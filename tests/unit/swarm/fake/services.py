@@ -16,7 +16,7 @@ from cryptography.x509.oid import NameOID
 from proxmox_swarm.swarm.engine.object_views import ImageManifest
 from proxmox_swarm.swarm.engine.service_view import Service
 from tests.unit.swarm.fake.objects import EngineObjects
-from tests.unit.swarm.fake.tasks import Orchestrator
+from tests.unit.swarm.fake.slow_stops import SlowStops
 
 if TYPE_CHECKING:
     from tests.unit.swarm.fake.world import FakeSwarm, Node
@@ -32,6 +32,8 @@ class WorldServices:
     update_ends = "completed"
     #: Task behavior by image: see :class:`Orchestrator`. Unlisted images run normally.
     images: Mapping[str, str] = {}
+    #: The seconds that containers need after SIGTERM, by image. Setting it selects :class:`SlowStops`.
+    stop_seconds: Mapping[str, float] | None = None
     #: The digests that the registry has.
     digests: Mapping[str, str] = {}
     #: The images that machines have without a pull.
@@ -76,7 +78,7 @@ class WorldServices:
         return task
 
 
-class EngineServices(Orchestrator, EngineObjects):
+class EngineServices(SlowStops, EngineObjects):
     """The API for services."""
 
     def services(self: Any) -> list[Service]:
@@ -131,6 +133,10 @@ class EngineServices(Orchestrator, EngineObjects):
         service = self.service(name).raw
         with self.world.lock:
             del swarm.services[service["ID"]]
+            if self.world.stop_seconds is not None:  # swarmkit manager/orchestrator/service.go, SetServiceTasksRemove
+                for task in self._tasks_of(swarm, service):
+                    self._stop(swarm, task, "remove")
+                return
             for node in swarm.nodes.values():
                 node.tasks = [task for task in node.tasks if task.get("ServiceID") != service["ID"]]
 
@@ -182,7 +188,8 @@ class EngineServices(Orchestrator, EngineObjects):
                 service["JobStatus"]["JobIteration"]["Index"] = service["Version"]["Index"]
             service.pop("UpdateStatus", None)
             template = {**service["Spec"]["TaskTemplate"], "ForceUpdate": former["TaskTemplate"]["ForceUpdate"]}
-            if template != former["TaskTemplate"] or template == service["Spec"]["TaskTemplate"]:
+            is_forced = template == former["TaskTemplate"] and template != service["Spec"]["TaskTemplate"]
+            if not is_forced or self.world.stop_seconds is not None:
                 service["PreviousSpec"] = former
                 self._reconcile(swarm, service)
             else:

@@ -145,6 +145,11 @@ class World(WorldServices):
         self.swarms: dict[str, FakeSwarm] = {}
         self.events: list[tuple[float, Callable[[], None]]] = []
         self.calls: list[tuple[str, str, Any]] = []
+        #: With ``stop_seconds``: the running containers by task, the images of two that wrote to the same data at once,
+        #: and the images of the jobs that were stopped before their end.
+        self.containers: dict[str, dict[str, Any]] = {}
+        self.second_writers: list[tuple[str, str]] = []
+        self.stopped_jobs: list[str] = []
         self.sequence_errors = 0
         self.thread_waits = 0
         self.leader = ""  # the leader's machine name, if the test needs one
@@ -645,7 +650,9 @@ class FakeEngine(EngineServices):
             changed = spec["Role"] != node.spec["Role"]
             node.spec, node.version = copy.deepcopy(spec), node.version + 1
             node.changed = self.world.now
-            if spec["Availability"] == "drain" and self.world.alive(swarm, node):
+            if self.world.stop_seconds is not None:
+                self._node_changed(swarm, node)
+            elif spec["Availability"] == "drain" and self.world.alive(swarm, node):
                 node.tasks = [
                     {**task, "Status": {"State": "shutdown"}} if task.get("ends") else task for task in node.tasks
                 ]

@@ -9,6 +9,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.services import own_volumes
+from proxmox_swarm.swarm.services.one_writer import Writer
 from tests.unit.swarm.services.test_deploy import declared, deployer, swarm  # noqa: F401
 
 
@@ -76,5 +77,5 @@ def test_no_service_is_created_while_a_removed_one_writes_to_its_volume(deployer
 
 def test_a_service_does_not_wait_for_writers_of_other_volumes(world, stopping):
     start_time = world.now
-    shared_data.wait_for_removed(world.engine(world.target("a")), spec(mounts("logs")), Deadline.after(60, world.clock))
+    Writer(world.engine(world.target("a")), Deadline.after(60, world.clock)).wait_for_data(spec(mounts("logs")))
     assert world.now - start_time < 1

@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
 from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run
+from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout import blocked, failure, health, lifetime, rollback, stuck_update
 from proxmox_swarm.swarm.services.rollout.failure import Ending, Failure, ServiceNotConverged
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -103,6 +104,7 @@ class Convergence:
     report: Callable[[str], None] = lambda _text: None
     #: the nodes that this run leaves out
     excluded: Collection[str] = ()
+    _writer: Writer = field(init=False)
     _ignored: set[str] = field(default_factory=set)  # tasks whose failures do not count
     _lost: set[str] = field(default_factory=set)  # tasks on lost nodes for which the update was restarted
     _completed: set[str] = field(default_factory=set)  # tasks that exited with 0 and paused an update that was resumed
@@ -118,10 +120,11 @@ class Convergence:
     def wait(self) -> tuple[Service, ServiceStatus]:
         """Wait until the service has converged, and return it with its status. Raises ServiceNotConverged, NoManager."""
         self._after = self.deadline.clock.now()
+        self._writer = Writer(self.engine, self.deadline, self.report)
         self._reported = ("", self._after)
         self._ignored = {task.id for task in self.earlier}
         try:
-            found = self.deadline.poll(self._check, POLL)
+            found = self._writer.poll(self._check, POLL)
         except _Ended as end:
             raise self._give_up(end.ending) from None
         if found is not None:
@@ -148,13 +151,17 @@ class Convergence:
         update = service.update
         if not update.is_rollback:
             self.deployed = service
+        if _is_rolled_back_to_hold(service):
+            raise _Ended("paused")
         if not status.healthy and not status.is_job and (awaited := self._excluded_nodes_of(snapshot, service)):
             self.report(f"warning: {status.progress}; it can run only on {', '.join(awaited)}, which this run excludes")
             return service, replace(status, awaits=awaited)
-        if self._intervene(snapshot, service, status):
+        has_intervened = self._intervene(snapshot, service, status)
+        self.deadline = self._writer.deadline
+        if has_intervened:
             self._after = clock.now()
             return None
-        if update.state in _ENDINGS:
+        if update.state in _ENDINGS and not _is_starting_after_hold(service, status):
             raise _Ended(_ENDINGS[update.state])
         # During an update, the update policy handles failures, unless its failure action is "continue".
         engine_decides = update.in_progress and service.spec.update_policy.failure_action != "continue"
@@ -189,9 +196,12 @@ class Convergence:
 
     def _intervene(self, snapshot: Snapshot, service: Service, status: ServiceStatus) -> bool:
         """Restart or resume an update that the engine will not continue. Return whether the service was changed."""
+        writer = self._writer
+        if writer.watch(service):
+            return True
         if lost := stuck_update.lost_tasks(snapshot, service) - self._lost:
             # Do not retry this in the next poll: after an interruption, the service would look as if nothing had happened.
-            stuck_update.restart_update(self.engine, self.deployed.id, self.deadline)
+            stuck_update.restart_update(writer, self.deployed.id)
             self._lost |= lost
             return True
         update, new = service.update.state, self._new(snapshot.tasks_of(service))
@@ -200,7 +210,7 @@ class Convergence:
             completed = {task.id for task in new if task.is_complete} - self._completed
             self._completed |= completed
             if completed:
-                stuck_update.resume(self.engine, self.deployed.id, self.deadline)
+                stuck_update.resume(writer, self.deployed.id)
             return bool(completed)
         if status.healthy or status.is_job or update not in ("", "completed"):
             return False
@@ -220,7 +230,7 @@ class Convergence:
             return False
         self._forced = True
         self.report(f"{RESTARTING}{reason}")
-        stuck_update.force_update(self.engine, self.deployed.id, self.deadline)
+        self._writer.deadline = stuck_update.force_update(self.engine, self.deployed.id, self.deadline, self.report)
         self._after = self.deadline.clock.now()
         return True
 
@@ -310,16 +320,27 @@ class Convergence:
         earlier = {task.id for task in self.earlier}
         found = failure.find(self.engine, self.deployed, earlier, status, ending, self.registry_error)
         is_fatal = ending in _FATAL_ENDINGS or (ending == "late" and status.unschedulable)
-        if self.roll_back and is_fatal and rollback.is_possible(service, self.earlier):
+        rolls_back = self.roll_back and is_fatal and rollback.is_possible(service, self.earlier)
+        if rolls_back or _is_rolled_back_to_hold(service):
             self.report(f"{UPDATE_FAILED}rolling back")
             try:
-                ending = rollback.run(self.engine, self.deployed.id, self.deadline)
+                ending = rollback.run(self.engine, self.deployed.id, self.deadline, self.report)
             except OperationError as error:
                 found = replace(found, reason=f"{found.reason}; the rollback failed: {error.cause}")
         crashing = {place for place, _ in self._failed.values()}
         return failure.explain(
             self.deployed.name, status, ending, found, failure.count_serving(self.engine, self.deployed.id, crashing)
         )
+
+
+def _is_rolled_back_to_hold(service: Service) -> bool:
+    """Return whether the engine's automatic rollback has restored the held spec, from which it starts no task."""
+    return service.update.is_rollback and service.spec.is_held
+
+
+def _is_starting_after_hold(service: Service, status: ServiceStatus) -> bool:
+    """Return whether a rollback only seems complete, because the engine starts a held global service without an update."""
+    return service.was_held and service.update.state == "rollback_completed" and not status.healthy
 
 
 def _max_count(slots: Iterable[object]) -> int:

@@ -18,7 +18,7 @@ from proxmox_swarm.common.redact import redact
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.swarm.engine import node_names, offline_label
 from proxmox_swarm.swarm.engine.node_view import Node
-from proxmox_swarm.swarm.engine.service_view import Mode, Service
+from proxmox_swarm.swarm.engine.service_view import HOLD, Mode, Service
 from proxmox_swarm.swarm.engine.task_view import Task, group_tasks
 from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
@@ -128,12 +128,17 @@ def _judge(service: Service, tasks: list[Task], by_id: Mapping[str, Node], now: 
     down = {t.node_id for t in tasks if t.node_id and (t.node_id not in by_id or by_id[t.node_id].is_down)}
     if service.spec.is_job:
         return _judge_job(service, mode, slots, down, by_id)
+    if service.spec.is_held:
+        reason = "stopped until its previous containers have exited. If that command was interrupted, `up` starts it"
+        return ServiceStatus(service.id, service.name, mode, 0, service.spec.replicas, 0, False, reason, needs_up=True)
     running = sum(any(task.is_serving(down) for task in history) for history in slots.values())
     wanted = service.spec.replicas if mode == "replicated" else len(slots)
     absent = [history for history in slots.values() if not any(task.is_serving(down) for task in history)]
     idle = [history for history in absent if _is_between_runs(service, history, down)]
     missing = [history for history in absent if history not in idle]
-    unschedulable = bool(absent) and all(_NO_NODE in error_of(history[0]) for history in absent)
+    # The task that a hold has left without a node is about to be replaced.
+    is_released = all(any(one.text == HOLD for one in history[0].template.constraints) for history in absent)
+    unschedulable = not is_released and all(_NO_NODE in error_of(history[0]) for history in absent)
     # The updater treats a successful exit during its monitoring period as a failure (swarmkit orchestrator/update).
     ran_successfully = idle and not missing and all(history[0].matches(service.spec) for history in slots.values())
     paused = "" if ran_successfully else _pause_reason(service)

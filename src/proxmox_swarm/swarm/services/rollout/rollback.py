@@ -13,8 +13,10 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.task_view import Task
+from proxmox_swarm.swarm.services import previous_version
+from proxmox_swarm.swarm.services.one_writer import Report, Writer, quiet
 
 #: The minimum number of seconds to wait for a rollback, even if the deployment's own timeout has expired.
 TIMEOUT = 120.0
@@ -35,34 +37,61 @@ def is_possible(service: Service, earlier: Sequence[Task]) -> bool:
     A job or a one-shot is never rolled back, because its old version would run a second time.
     """
     previous = service.previous_spec
-    if not previous or service.update.state not in ("updating", "paused", "completed"):
+    # The engine starts a held global service without an update.
+    if not previous or service.update.state not in ("updating", "paused", "completed", *[""] * service.was_held):
         return False
     if service.spec.is_job or previous.is_same_version(service.spec):
         return False
-    states = {task.state for task in earlier if task.matches(previous)}
+    states = {task.state for task in earlier if task.matches(previous) and task.node_id}
     return "running" in states or states == {"shutdown"}  # All shut down: an interrupted run began this update.
 
 
-def start(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
+def start(writer: Writer, service_id: str) -> None:
     """Start a rollback unless one has already started, since a second would undo the first. Raises OperationError."""
+    engine = writer.engine
+
+    def held_target() -> ServiceSpec | None:
+        """Return the spec to restore if the engine's own rollback cannot restore it safely."""
+        live = engine.service(service_id)
+        if live.update.is_rollback:  # The engine's automatic rollback returns to the held spec.
+            return live.spec.released() if live.spec.is_held else None
+        previous = previous_version.of(engine, live)
+        is_held = live.spec.is_held or live.was_held
+        return (
+            previous if previous and (is_held or writer.overtaken(live) or writer.must_hold(live, previous)) else None
+        )
 
     def attempt() -> None:
         service = engine.service(service_id)
         if not service.update.is_rollback:
             engine.service_rollback(service_id, service.version, service.spec.raw)
 
-    retry_until(attempt, deadline)
+    if target := retry_until(held_target, writer.deadline):
+        writer.update(service_id, lambda live: None if live.update.is_rollback else target, rollback=True)
+        return
+    live = retry_until(lambda: engine.service(service_id), writer.deadline)
+    if not live.update.is_rollback:
+        writer.wait_for_job(live, "rolling back")
+        previous_version.prepare_rollback(engine, service_id, writer.deadline)
+        retry_until(attempt, writer.deadline)
 
 
-def run(engine: EngineApi, service_id: str, deadline: Deadline) -> Outcome:
+def run(engine: EngineApi, service_id: str, deadline: Deadline, report: Report = quiet) -> Outcome:
     """Roll back and wait for the result. Raises OperationError if the engine does not start the rollback."""
-    deadline = Deadline.after(max(deadline.left, TIMEOUT), deadline.clock)
+    writer = Writer(engine, Deadline.after(max(deadline.left, TIMEOUT), deadline.clock), report)
 
     def outcome() -> Outcome | None:
         try:
-            return _OUTCOMES.get(engine.service(service_id).update.state)
+            service = engine.service(service_id)
+            if writer.watch(service):
+                return None
+            found = _OUTCOMES.get(service.update.state)
+            if found == "rolled_back" and service.was_held:  # Without an update, only the tasks show the progress.
+                tasks = engine.tasks({"service": [service_id]})
+                return found if any(task.is_serving() for task in tasks) else None
         except OperationError:
             return None
+        return found
 
-    start(engine, service_id, deadline)
-    return deadline.poll(outcome, POLL) or "rolling_back"
+    start(writer, service_id)
+    return writer.poll(outcome, POLL) or "rolling_back"

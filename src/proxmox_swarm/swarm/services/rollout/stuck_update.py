@@ -10,11 +10,13 @@ from __future__ import annotations
 from functools import partial
 
 from proxmox_swarm.common.deadline import Deadline
+from proxmox_swarm.swarm.data import shared_data
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.services.one_writer import Report, Writer, quiet
 
 
 def lost_tasks(snapshot: Snapshot, service: Service) -> set[str]:
@@ -25,51 +27,45 @@ def lost_tasks(snapshot: Snapshot, service: Service) -> set[str]:
     return {task.id for task in snapshot.tasks_of(service) if task.node_id in down and task.is_starting}
 
 
-def restart_update(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
+def restart_update(writer: Writer, service_id: str) -> None:
     """Restart an update for the tasks that it has not replaced yet. Raises EngineError, NoManager.
 
     A manager restarts an update only when the spec changes, and always rolls back to the spec before the last write. This
     function therefore briefly writes the previous spec, and then the declared spec again. That restarts at most as many
     tasks as the update's parallelism.
     """
-    service = retry_until(partial(engine.service, service_id), deadline)
+    engine = writer.engine
+    service = retry_until(partial(engine.service, service_id), writer.deadline)
     if service.update.state != "updating":
         return
     previous, declared = service.previous_spec or service.spec, service.spec
+    if any(shared_data.would_overlap(one.template, declared) for one in (previous, declared)):
+        writer.start_again(service_id)  # The previous version must not start on the data in between.
+        return
     try:
-        retry_until(
-            partial(_write, engine, service_id, previous if previous != declared else _with_marker_label(declared)),
-            deadline,
-        )
+        _write(writer, service_id, previous if previous != declared else _with_marker_label(declared))
     except EngineError:  # The previous spec may need something, such as a port, that another service now uses.
-        retry_until(partial(_write, engine, service_id, _with_marker_label(declared)), deadline)
-    retry_until(partial(_write, engine, service_id, declared), deadline)
+        _write(writer, service_id, _with_marker_label(declared))
+    _write(writer, service_id, declared)
 
 
-def force_update(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
-    """Increase ForceUpdate by one, exactly once: a write that timed out may have been applied."""
-    target: list[int] = []
+def force_update(engine: EngineApi, service_id: str, deadline: Deadline, report: Report = quiet) -> Deadline:
+    """Increase ForceUpdate by one, exactly once, and return the deadline with the time for a slow stop added."""
+    writer, target = Writer(engine, deadline, report), list[int]()
 
-    def attempt() -> None:
-        service = engine.service(service_id)
+    def forced(service: Service) -> ServiceSpec | None:
         count = service.spec.template.force_update
-        if not target:
+        if not target:  # A write that timed out may have been applied.
             target.append(count + 1)
-        if count < target[0]:
-            engine.service_update(service_id, service.version, service.spec.with_force_update(target[0]).raw)
+        return service.spec.with_force_update(target[0]) if count < target[0] else None
 
-    retry_until(attempt, deadline)
+    writer.update(service_id, forced)
+    return writer.deadline
 
 
-def resume(engine: EngineApi, service_id: str, deadline: Deadline) -> None:
+def resume(writer: Writer, service_id: str) -> None:
     """Continue a paused update: any write clears the pause (swarmkit manager/controlapi/service.go, UpdateService)."""
-
-    def attempt() -> None:
-        service = engine.service(service_id)
-        if service.update.state == "paused":
-            engine.service_update(service_id, service.version, service.spec.raw)
-
-    retry_until(attempt, deadline)
+    writer.update(service_id, lambda service: service.spec if service.update.state == "paused" else None)
 
 
 def _with_marker_label(spec: ServiceSpec) -> ServiceSpec:
@@ -77,7 +73,5 @@ def _with_marker_label(spec: ServiceSpec) -> ServiceSpec:
     return spec.with_labels({**spec.labels, "proxmox-swarm.update": "anew"})
 
 
-def _write(engine: EngineApi, service_id: str, spec: ServiceSpec) -> None:
-    service = engine.service(service_id)
-    if service.spec != spec:
-        engine.service_update(service_id, service.version, spec.raw)
+def _write(writer: Writer, service_id: str, spec: ServiceSpec) -> None:
+    writer.update(service_id, lambda service: spec if service.spec != spec else None)

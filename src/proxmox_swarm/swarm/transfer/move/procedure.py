@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import OperationError
@@ -19,8 +18,9 @@ from proxmox_swarm.swarm.data import homes, mounts, volumes
 from proxmox_swarm.swarm.data.home_choice import needing_home
 from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.services import running_jobs
+from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from proxmox_swarm.swarm.transfer.move import data_checks, selection, service_checks, users
 from proxmox_swarm.swarm.transfer.move.request import Cluster, Request
@@ -79,7 +79,7 @@ class _Move:
         if self.wanted and not request.manual:
             service_checks.require_available(self.cluster, request)
         for service in self.loose:
-            retry_until(partial(self._add_home_constraints, service), self.cluster.limit)
+            self._writer().update(service.id, self._with_home_constraints)
         down = self._start(request.to)
         self._clear({home.moving_to for home in self.group} - {"", request.to})
         return down
@@ -91,6 +91,9 @@ class _Move:
         if not request.manual:
             service_checks.require_available(cluster, request)
             service_checks.require_runnable(cluster, request, self.group, self.held)
+        following = {one.id for one in self.held if running_jobs.runs_to_completion(one.spec)}
+        if jobs := running_jobs.find(cluster.before, lambda task: task.service_id in following):
+            raise request.error(f"the job {jobs[0]} is running", running_jobs.advice(jobs))
         service_checks.require_stoppable(cluster, request, leaving, self.held)
         steps = data_checks.plan(cluster, request, leaving, self.named, self.data)
 
@@ -117,26 +120,28 @@ class _Move:
             step.run(self.data, self.say, require_unused)
         require_unused()
         for service in () if request.manual else self.held:
-            retry_until(partial(self._remove_old_constraints, service), cluster.limit)
+            self._writer().update(service.id, self._without_old_constraints)
         self._write([home.arrived(request.to) for home in self.group])
 
-    def _remove_old_constraints(self, service: Service) -> None:
+    def _writer(self) -> Writer:
+        return Writer(self.cluster.engine, self.cluster.limit, self.say)
+
+    def _without_old_constraints(self, live: Service) -> ServiceSpec | None:
         """Remove the constraints that exclude the target only until the next `up`. The home holds the service."""
-        engine, to = self.cluster.engine, self.request.to
-        live = engine.service(service.id)
+        to = self.request.to
         if unmet := service_checks.excluding(live.spec, self.cluster.nodes[to]):
             self.say(
                 f"{live.name}: removing the constraint `{'`, `'.join(map(str, unmet))}`, because the declaration allows "
                 f"{to}. Run `{hints.up(self.request.stack)}` afterward to apply the declared constraints and labels"
             )
             kept = [constraint for constraint in live.spec.constraints if constraint not in unmet]
-            engine.service_update(live.id, live.version, live.spec.with_constraints(kept).raw)
+            return live.spec.with_constraints(kept)
+        return None
 
-    def _add_home_constraints(self, service: Service) -> None:
-        live = self.cluster.engine.service(service.id)
+    def _with_home_constraints(self, live: Service) -> ServiceSpec:
         keys = {mount.key for mount in needing_home(live.spec)}
         held = [*homes.holding(live.spec, self.cluster.homes), *(home for home in self.group if home.key in keys)]
-        self.cluster.engine.service_update(live.id, live.version, homes.with_constraints(live.spec, held).raw)
+        return homes.with_constraints(live.spec, held)
 
     def _stay(self) -> None:
         """Cancel an unfinished move, or restore the labels of a move that was killed after the homes had changed."""

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import HostError
-from proxmox_swarm.swarm.data import homes, mounts, volume_names
+from proxmox_swarm.swarm.data import homes, mounts
 from proxmox_swarm.swarm.data.home_choice import needing_home
 from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.data.mounts import Mount
@@ -20,6 +20,7 @@ from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import ONE_OFF
+from proxmox_swarm.swarm.services.one_writer import STOP_TIMEOUT
 from proxmox_swarm.swarm.services.rollout import health, lifetime
 from proxmox_swarm.swarm.services.rollout.converge import CRASH_LOOP_FAILURES, MONITOR
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -27,18 +28,14 @@ from proxmox_swarm.swarm.services.rollout.stuck_update import force_update
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 
 POLL = 0.5
-#: Seconds to wait for a container to exit, in addition to its service's stop_grace_period.
-STOP_TIMEOUT = 60.0
 #: The longest restart delay, in seconds, that a move waits for.
 SHORT_DELAY = 10.0
 
 
 def uses(mount: Mount, group: Sequence[Home]) -> bool:
     """Return whether a mount uses any of the data. A read-only view of a folder above the data does not count."""
-    matches = mounts.is_within if mount.read_only else mounts.overlap
-    return bool(mount.key and mount.place().may_be_local) and any(
-        matches(mount.key, home.key) or volume_names.may_expand_to(home.key, mount.source) for home in group
-    )
+    matches = mount.is_within if mount.read_only else mount.overlaps
+    return mount.place().may_be_local and any(matches(Mount.of_key(home.key)) for home in group)
 
 
 def live_tasks(snapshot: Snapshot, service: Service) -> list[Task]:
@@ -53,14 +50,10 @@ def held(snapshot: Snapshot, group: Sequence[Home]) -> list[Service]:
 
 def using(snapshot: Snapshot, group: Sequence[Home]) -> list[Service]:
     """Return the services that mount any of the data, whether or not they follow it."""
-
-    def mounts_it(mount: Mount) -> bool:
-        return uses(mount, group) or any(volume_names.may_expand_to(mount.key, home.key) for home in group)
-
     return [
         one
         for one in _unfinished(snapshot)
-        if ONE_OFF not in one.spec.labels and any(map(mounts_it, mounts.of_service(one.spec)))
+        if ONE_OFF not in one.spec.labels and any(uses(mount, group) for mount in mounts.of_service(one.spec))
     ]
 
 
