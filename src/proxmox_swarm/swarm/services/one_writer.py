@@ -176,7 +176,7 @@ class Writer:
 
     def wait_for_removed(self, live: Service) -> None:
         """Wait for a removed service's containers if they stop slowly, so that its volumes are free. Raises SwarmError."""
-        if _is_slow_writer(live.spec.template):
+        if is_slow_writer(live.spec.template):
             self._wait_for_tasks(live)
 
     def wait_on_node(self, node_id: str) -> None:
@@ -211,7 +211,7 @@ class Writer:
     def overtaken(self, live: Service) -> list[Task]:
         """Return the slow tasks that are stopping, and whose successors the engine starts within a minute."""
         specs = filter(None, (live.spec, live.previous_spec))
-        if live.spec.is_job or not any(_is_slow_writer(spec.template) for spec in specs):
+        if live.spec.is_job or not any(is_slow_writer(spec.template) for spec in specs):
             return []
         tasks = self.engine.tasks({"service": [live.id]})
         waiting = {task.place for task in tasks if task.desired_state == "ready" and task.is_on_node}
@@ -328,8 +328,9 @@ def moved_by_drain(snapshot: Snapshot, node_id: str) -> list[Service]:
 
 
 def _is_slow_on(node_id: str, task: Task) -> bool:
-    return task.node_id == node_id and task.is_on_node and _is_slow_writer(task.template)
+    return task.node_id == node_id and task.is_on_node and is_slow_writer(task.template)
 
 
-def _is_slow_writer(template: TaskTemplate) -> bool:
+def is_slow_writer(template: TaskTemplate) -> bool:
+    """Return whether a task writes lasting data, and may still run when the engine stops waiting for it."""
     return shared_data.stops_slowly(template) and bool(shared_data.written(template))

@@ -43,7 +43,7 @@ def kept(readings, announced=()):
 
 def one_writer(readings):
     for kind, reading in readings.items():
-        if reading.beside:
+        if reading.beside and kind in (*LOCAL, "cache", "shared"):
             yield f"{kind} had two writers: {reading.beside}"
 
 

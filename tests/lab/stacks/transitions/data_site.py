@@ -75,6 +75,10 @@ class DataSite(Project):
     def command(self, *words, check=True):
         return self.exec("proxmox-swarm", *words, check=check, timeout=1500)
 
+    def excuse_second_writer(self):
+        """Discard the report about the file server's data, after an event in which Swarm may start a second writer."""
+        self.ssh(ADDRESS[MANAGER], f"rm -f {SHARED_FOLDER}/beside.shared")
+
     def job_log(self):
         return self.ssh(ADDRESS[MANAGER], f"cat {SHARED_FOLDER}/jobs", check=False).splitlines()
 

@@ -109,6 +109,8 @@ def incident(swarm, step):
     elif event == "outage":
         swarm.ssh(ADDRESS[node], "systemctl stop docker.socket docker")
         until(lambda: swarm.state_of(node) == "down", SETTLE, f"{node} is down")
+        if model.services["shared"].stop:  # Docker leaves the swarm before it stops the containers.
+            swarm.excuse_second_writer()
         yield from data_checks.kept((yield from observe(swarm, model, node)), announced)
         swarm.ssh(ADDRESS[node], "systemctl reset-failed docker; systemctl start docker")
     else:

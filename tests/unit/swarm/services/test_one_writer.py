@@ -2,12 +2,18 @@
 
 import pytest
 
+from proxmox_swarm.plan.model import Step
+from proxmox_swarm.plan.services import of_services
+from proxmox_swarm.providers.workloads import service_writers
+from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.membership import maintenance, manual_drain
 from proxmox_swarm.swarm.services import deploy, handover, image_update, restart, undo
 from proxmox_swarm.swarm.services.images import ResolvedImage
+from proxmox_swarm.swarm.services.one_writer import Writer
+from proxmox_swarm.swarm.services.rollout import rollback, stuck_update
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
 from tests import golden
 from tests.unit.swarm.fake.slow_stops import image_of
@@ -40,7 +46,7 @@ def db(image, shape="single", grace=180, source=None, **more):
 def run(world, monkeypatch):
     """Deploys to a swarm in which each `db` image needs 100 s to stop. Homes are left out, so that tasks can move."""
     monkeypatch.setattr("proxmox_swarm.swarm.services.homing.needing_home", lambda _: [])
-    for module in ("rollout.converge", "rollout.rollback"):
+    for module in ("rollout.converge", "rollout.rollback", "one_writer"):
         monkeypatch.setattr(f"proxmox_swarm.swarm.services.{module}.POLL", 2.0)
     deployer = Deployer(world, world.build(["a", "b"], ["d", "e"]))
     world.stop_seconds = {f"db:{tag}": 100 for tag in range(5)}
@@ -219,9 +225,6 @@ def test_stacks_rollback_finishes_the_engines_own_rollback(world, run):
 
 
 def test_a_stuck_update_does_not_start_the_previous_version_in_between(world, run):
-    from proxmox_swarm.swarm.services.one_writer import Writer
-    from proxmox_swarm.swarm.services.rollout import stuck_update
-
     run(db("db:1", "slots"))
     kill_after(world, 5, lambda: run(db("db:2", "slots")))
     stuck_update.restart_update(Writer(run.engine, run.handle.deadline(30)), run.live()["ID"])
@@ -347,6 +350,24 @@ def test_the_wait_is_announced_and_ends_when_the_user_removes_the_job(world, run
     world.events.append((world.now + 30, lambda: run.engine.remove("services", "lemp_web")))
     assert run(job("job:2"), report=said.append).completed == 1
     golden.check(said, "lemp_web on d")
+
+
+def test_the_plan_says_that_a_job_is_running(run, migration, monkeypatch):
+    effects = []
+    monkeypatch.setattr(service_writers.takeover, "look_up", lambda _, read: read(run.handle))
+    monkeypatch.setattr(service_writers, "announce", effects.append)
+    service_writers.announce_job(run.fields)
+    (change,) = of_services([Step("delete", Kind.SERVICE, "lemp_web", run.fields, {})], effects)
+    golden.check(change.words, "d")
+
+
+def test_a_rollback_waits_for_a_running_one_shot(world, run):
+    one_shot = {**job("job:1", mode=ONE), "labels": {"proxmox-swarm.lifetime": "one-shot"}}
+    run(job("job:0", mode=ONE))
+    run(one_shot)
+    with pytest.raises(SwarmError):
+        rollback.run(run.engine, run.live()["ID"], run.handle.deadline(30))
+    assert running(world) == ["job:1"]
 
 
 def test_a_job_on_a_node_that_is_down_is_not_waited_for(world, run, migration):

@@ -137,10 +137,11 @@ def test_a_task_that_no_node_can_run_ends_the_wait_early(
 ) -> None:
     service = world.add_service(swarm, "web", {"d": 3})
 
-    def blocked_update(*_: object) -> None:
+    def blocked_update(_engine: object, _id: str, deadline: object, _report: object) -> object:
         service["Spec"]["TaskTemplate"]["ForceUpdate"] = 1
         service["UpdateStatus"] = {"State": "updating"}
         world.add_task(service, None, 1, Status={"State": "pending", "Err": "no suitable node"})
+        return deadline
 
     monkeypatch.setattr(rebalance, "force_update", blocked_update)
     start_time = world.now

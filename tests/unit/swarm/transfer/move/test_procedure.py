@@ -58,6 +58,12 @@ def test_a_completed_one_shot_does_not_run_again(shop: Shop) -> None:
     assert (len(shop.tasks(service)), shop.homes()) == (1, {"data": "b"})
 
 
+def test_a_running_one_shot_is_not_stopped(shop: Shop) -> None:
+    service = shop.add("init", "data", RestartPolicy={"Condition": "none"})
+    service["Spec"].setdefault("Labels", {})["proxmox-swarm.lifetime"] = "one-shot"
+    golden.check(shop.refused(), "init on a")
+
+
 def test_an_earlier_rollback_is_not_a_failure_but_an_update_in_progress_is_refused(shop: Shop) -> None:
     service = shop.add("db", "data")
     service["UpdateStatus"] = {"State": "updating"}
