@@ -89,6 +89,7 @@ class ServiceProvider(Provider[State]):
                 failures.append(CheckFailure("image", reason))
         if not olds and not is_unknown(news.get("name")):
             service_writers.announce_writers({}, news)
+            service_writers.announce_job(news)  # A killed run may have created it.
         return CheckResult({**inputs}, failures)
 
     def on_diff(self, _id: str, olds: State, news: State) -> DiffResult:

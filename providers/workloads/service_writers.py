@@ -15,7 +15,7 @@ from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 _FIELDS = ("update_config", "rollback_config", "stop_grace_period")
 
 
-def announce_job(olds: Props) -> None:
+def announce_job(props: Props) -> None:
     """Announce that a job is running, for the case that this run changes or removes it."""
     from proxmox_swarm.swarm.engine.managers import Swarm
     from proxmox_swarm.swarm.services import running_jobs
@@ -24,11 +24,12 @@ def announce_job(olds: Props) -> None:
     def read(swarm: Swarm) -> list[running_jobs.RunningJob]:
         engine = swarm.manager(swarm.deadline(TIMEOUT)).engine
         snapshot = watch_of(swarm.id).since(engine, swarm.clock.now() - TIMEOUT, swarm.clock)
-        return [job for job in running_jobs.find(snapshot, lambda _: True) if job.name == olds["name"]]
+        return [job for job in running_jobs.find(snapshot, lambda _: True) if job.name == props["name"]]
 
-    if running_jobs.runs_to_completion(recorded_spec(olds)) and (jobs := takeover.look_up(olds, read)):
+    known = {key: props.get(key) for key in ("mode", "labels") if not is_unknown(props.get(key))}
+    if running_jobs.runs_to_completion(recorded_spec(known)) and (jobs := takeover.look_up(props, read)):
         text = f"it is still running on {', '.join(job.node for job in jobs)}, and is waited for first"
-        announce(Effect("service", olds["name"], Impact.CHANGE, text, Topic.REMARK))
+        announce(Effect("service", props["name"], Impact.CHANGE, text, Topic.REMARK))
 
 
 def announce_writers(olds: Props, news: Props) -> None:

@@ -49,13 +49,13 @@ def of_services(steps: Sequence[Step], effects: Sequence[Effect] = ()) -> Iterat
         name = step.new.get("name") or step.new.get(f"{kind}_name") or step.name
         about = [effect for effect in effects if (effect.kind, effect.name) == (kind, name)]
         own = {effect.topic: effect for effect in about}
+        remarks = [effect.text for effect in about if effect.topic is Topic.REMARK]
         if step.operation == "create" and (taken := own.get(Topic.TAKEOVER)):
             secret = {key for key, value in step.new.items() if HIDDEN in str(value)}
             fields = tuple(f.hidden() if f.path.partition(".")[0] in secret else f for f in taken.fields)
-            yield Change(taken.impact, kind, (step.name,), taken.text, fields)
+            yield Change(taken.impact, kind, (step.name,), "; ".join([taken.text, *remarks]), fields)
         elif step.kind == Kind.SERVICE:
             if change := _service(step, own):
-                remarks = (effect.text for effect in about if effect.topic is Topic.REMARK)
                 yield replace(change, words="; ".join([change.words, *remarks]))
         else:
             listed = changed(_with_subnets_listed(step.old), _with_subnets_listed(step.new))

@@ -11,7 +11,7 @@ from tests.lab.project import ADDRESS
 from tests.lab.stacks.deploy.support import MANAGER, cli, docker, write
 from tests.lab.support import kill, until
 
-pytestmark = pytest.mark.scenario
+pytestmark = [pytest.mark.scenario, pytest.mark.long]
 
 NODES = [MANAGER]
 SLOW = """

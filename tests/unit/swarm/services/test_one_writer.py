@@ -2,9 +2,11 @@
 
 import pytest
 
+from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.plan.model import Step
 from proxmox_swarm.plan.services import of_services
 from proxmox_swarm.providers.workloads import service_writers
+from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -358,6 +360,16 @@ def test_the_plan_says_that_a_job_is_running(run, migration, monkeypatch):
     monkeypatch.setattr(service_writers, "announce", effects.append)
     service_writers.announce_job(run.fields)
     (change,) = of_services([Step("delete", Kind.SERVICE, "lemp_web", run.fields, {})], effects)
+    golden.check(change.words, "d")
+
+
+def test_the_plan_says_so_also_if_the_killed_run_had_created_the_job(run, migration, monkeypatch):
+    effects = [Effect("service", "lemp_web", Impact.RESTART, "taken over", Topic.TAKEOVER)]
+    monkeypatch.setattr(service_writers.takeover, "look_up", lambda _, read: read(run.handle))
+    monkeypatch.setattr(service_writers, "announce", effects.append)
+    provider = ServiceProvider()
+    provider.on_check(provider.load({}), provider.load(run.fields))
+    (change,) = of_services([Step("create", Kind.SERVICE, "lemp_web", {}, run.fields)], effects)
     golden.check(change.words, "d")
 
 
