@@ -13,6 +13,7 @@ HANDOVER = "lab/quorum/test_manager_handover"
 MEMBERS = [HANDOVER, "lab/nodes/test_node_*", "lab/quorum/test_promotion_demotion", "lab/quorum/test_robots"]
 QUORUM = ["lab/quorum/*", "lab/nodes/test_node_*", "lab/nodes/test_engine_upgrade", "lab/lab/test_chaos"]
 DEPLOY, BUILD, REQUESTS = (f"lab/stacks/deploy/test_{name}" for name in ("deploy", "build", "requests"))
+ONE_WRITER = "lab/stacks/deploy/test_one_writer"
 FROM_COMPOSE = "lab/stacks/test_from_compose"
 COMPOSE = [
     FROM_COMPOSE,
@@ -339,9 +340,13 @@ AREAS = {
         for path in ("state/deploy_scope", "components/planning/kept", "components/planning/checks/other_changes")
     },
     "swarm/membership/drain": [*MEMBERS, REQUESTS, WAITING],
-    "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL],
     "compose/shipped/": ["lab/stacks/test_stack_values"],
     **{path: ["lab/stacks/test_stack_values"] for path in ("compose/first_start", "components/docker_stacks/values")},
+    "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL, ONE_WRITER],
+    **dict.fromkeys(
+        ("swarm/services/one_writer", "swarm/services/running_jobs", "swarm/data/shared_data"),
+        (ONE_WRITER, TRANSITIONS, DEPLOY),
+    ),
     "compose/export/": ["lab/stacks/test_stack_import"],
     "swarm/transfer/": ["lab/stacks/test_volume_move", WAITING],
     **{

@@ -50,6 +50,10 @@ class Topic(StrEnum):
     DRAIN = "drain"
     #: A node's engine is not restarted, although daemon.json changes. For a service: its tasks meet its new constraints.
     NO_RESTART = "no-restart"
+    #: All tasks of a service stop before any starts. The effect replaces the description of the update order.
+    HELD = "held"
+    #: A fact about a service that the plan adds to its step, and omits if the service has none.
+    REMARK = "remark"
     #: The run skips a worker that is offline. This is not a change.
     SKIPPED = "skipped"
     #: `up` has restarted a node.

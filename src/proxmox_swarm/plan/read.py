@@ -37,7 +37,7 @@ _REPLACEMENT_STEPS = {
     "remove-pending-replace",
 }
 #: The topics of effects that only qualify a step, and never get a line of their own.
-_PART_OF_A_STEP = (Topic.TAKEOVER, Topic.NO_RESTART)
+_PART_OF_A_STEP = (Topic.TAKEOVER, Topic.NO_RESTART, Topic.HELD, Topic.REMARK)
 _EXCEPTION = re.compile(r"[\w.]*(Error|Exception)")
 #: The name under which providers log messages about the whole swarm.
 SWARM = "swarm"

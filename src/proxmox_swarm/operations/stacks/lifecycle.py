@@ -106,7 +106,7 @@ def restart(stack: str, project: Path, names: Sequence[str], say: Say) -> None:
                 continue
             started = time.monotonic()
             timeout = settings.stacks[name].timeout
-            status = domain.restart(nodes.swarm, service.name, timeout=timeout)
+            status = domain.restart(nodes.swarm, service.name, timeout=timeout, report=say)
             say(progress_line("restart", f"{service.name}: {status.progress}", time.monotonic() - started))
 
 

@@ -32,7 +32,7 @@ def rebalance(
         say(f"{plan.name}: uneven{_listed(plan.spread)}; {would} all {counted(plan.tasks, 'task')}, {plan.policy}")
         if dry_run:
             continue
-        done = domain.even_out(nodes.swarm, plan, timeout=timeout)
+        done = domain.even_out(nodes.swarm, plan, timeout=timeout, report=say)
         rest = (
             "" if done.even else "; STILL UNEVEN: the scheduler skips a node, or new tasks start before old tasks stop"
         )

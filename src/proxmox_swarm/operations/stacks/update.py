@@ -91,6 +91,7 @@ def update(
                 timeout=timeout,
                 auth=auth,
                 roll_back=roll_back,
+                report=say,
             )
             say(progress_line("update", f"{service.name}: {status.progress}", time.monotonic() - started))
     if unchecked:

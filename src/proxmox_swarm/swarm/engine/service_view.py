@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
@@ -20,6 +21,12 @@ MODES: dict[str, Mode] = {
 }
 #: The Docker stack that a service, network, secret or config belongs to, as set by `docker stack deploy`.
 STACK = "com.docker.stack.namespace"
+#: The label of a held service; see :mod:`proxmox_swarm.swarm.services.one_writer`. It records the replaced policies.
+HELD = "proxmox-swarm.held"
+#: The constraint of a held service, which no node meets.
+HOLD = "node.labels.proxmox-swarm.held==released"
+_POLICIES = ("UpdateConfig", "RollbackConfig")
+_AS_ROLLBACK = {"updating": "rollback_started", "paused": "rollback_paused"}
 
 
 @dataclass(frozen=True)
@@ -188,6 +195,34 @@ class ServiceSpec(View):
         same_template = self.with_force_update(0).template == other.with_force_update(0).template
         return same_template and self._at("EndpointSpec") == other._at("EndpointSpec")
 
+    @property
+    def is_held(self) -> bool:
+        """Whether the service is stopped until its containers have exited."""
+        return HELD in self.labels
+
+    @property
+    def is_held_for_rollback(self) -> bool:
+        """Whether the service is held, and the write that releases it is a rollback."""
+        return self.is_held and bool(json.loads(self.labels[HELD])["rollback"])
+
+    def held(self, *, rollback: bool = False) -> ServiceSpec:
+        """Return the spec that stops all tasks at once, and starts none."""
+        spec = self.released()
+        record = json.dumps({"rollback": rollback, **{key: spec.raw.get(key) for key in _POLICIES}}, sort_keys=True)
+        spec = spec.with_constraints([*spec.constraints, HOLD]).with_labels({**spec.labels, HELD: record})
+        at_once = {"Parallelism": 0, "FailureAction": "continue", "Order": "stop-first"}
+        return ServiceSpec({**spec.raw, **dict.fromkeys(_POLICIES, at_once)})
+
+    def released(self) -> ServiceSpec:
+        """Return the spec as it was before it was held."""
+        if not self.is_held:
+            return self
+        labels = dict(self.labels)
+        record = json.loads(labels.pop(HELD))
+        spec = self.with_constraints(one for one in self.constraints if one.text != HOLD).with_labels(labels)
+        restored = {**spec.raw, **{key: record[key] for key in _POLICIES}}
+        return ServiceSpec({key: value for key, value in restored.items() if value is not None})
+
     def with_labels(self, labels: Mapping[str, str]) -> ServiceSpec:
         """Return the spec with exactly these labels."""
         return self._with(dict(labels), "Labels")
@@ -224,7 +259,7 @@ class ServiceSpec(View):
             return self
         policies = {
             key: {"Parallelism": 1, **self._object(key), "Order": self._text(key, "Order") or "start-first"}
-            for key in ("UpdateConfig", "RollbackConfig")
+            for key in _POLICIES
         }
         return ServiceSpec({**self.raw, **policies})
 
@@ -300,12 +335,21 @@ class Service(SwarmObject):
     def previous_spec(self) -> ServiceSpec | None:
         """The spec that a rollback would restore, or None."""
         previous = self._object("PreviousSpec")
-        return ServiceSpec(previous) if previous else None
+        return ServiceSpec(previous).released() if previous else None
+
+    @property
+    def was_held(self) -> bool:
+        """Whether the service was held before its last write. The engine's own rollback would hold it again."""
+        return ServiceSpec(self._object("PreviousSpec")).is_held
 
     @property
     def update(self) -> UpdateStatus:
-        """The progress of the last update."""
-        return UpdateStatus(self._object("UpdateStatus"))
+        """The progress of the last update. The engine knows the rollback of a held service only as an update."""
+        status = UpdateStatus(self._object("UpdateStatus"))
+        if ServiceSpec(self._object("PreviousSpec")).is_held_for_rollback and not self.spec.is_held:
+            state = status.state if status.is_rollback else _AS_ROLLBACK.get(status.state, "rollback_completed")
+            return UpdateStatus({**status.raw, "State": state})
+        return status
 
     @property
     def job_iteration(self) -> int:

@@ -24,7 +24,8 @@ from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain_forecast import Affected, forecast
-from proxmox_swarm.swarm.services import built_images, extra_task, homing, image_check
+from proxmox_swarm.swarm.services import built_images, extra_task, homing, image_check, running_jobs
+from proxmox_swarm.swarm.services.one_writer import Report, Writer, to_log
 from proxmox_swarm.swarm.services.rollout import health
 from proxmox_swarm.swarm.services.rollout.data_health import MANUAL_DRAIN
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -64,6 +65,7 @@ def drain(
     mark: Callable[[Node], Node] = _drained,
     *,
     careful: bool = True,
+    report: Report = to_log,
 ) -> None:
     """Drain a node by applying ``mark`` to it, then wait until its tasks stop and their services recover.
 
@@ -71,18 +73,22 @@ def drain(
     other node can run. Drains in one swarm run one at a time, so that two drains cannot stop both tasks of a service.
     With ``careful``, first wait up to another ``timeout`` for tasks that are starting on other nodes.
 
-    A service that would stop completely first gets an extra task on another node, if it may have one.
+    A service that would stop completely first gets an extra task on another node, if it may have one. Jobs on the
+    node get up to ``timeout`` to end, and the grace periods of its slow tasks are added to the deadline.
 
-    Raises DrainTimeout (which names the remaining services), LockBusy and EngineError. A drain that fails is undone.
+    Raises DrainTimeout (which names the remaining services), JobIsRunning, LockBusy and EngineError. A drain that
+    fails is undone.
     """
     with cluster_lock(f"drains of {cluster_id}", f"draining {where}", access.clock):
         if careful:
             _await_starts(engine, node.id, where, Deadline.after(timeout, access.clock))
+        await_jobs(engine, node.id, where, Deadline.after(timeout, access.clock), report)
         deadline = Deadline.after(timeout, access.clock)
         healthy = healthy_services_on(engine, node.id, deadline)
         with extra_task.running(engine, node.id, where, deadline):
-            deadline = Deadline.after(timeout, access.clock)
-            nodes.edit(engine, node.id, mark, deadline)
+            writer = Writer(engine, Deadline.after(timeout, access.clock), report)
+            writer.drain(node.id, lambda: nodes.edit(engine, node.id, mark, writer.deadline))
+            deadline = writer.deadline
             try:
                 _await_end_of_tasks(engine, node.id, where, deadline)
                 if healthy:
@@ -93,6 +99,11 @@ def drain(
                 _undo(engine, node, mark(node), healthy, Deadline.after(min(timeout, UNDO_TIMEOUT), access.clock))
                 hint = f"The drain was undone. {error.hint}"
                 raise DrainTimeout(error.action, target=error.target, cause=error.cause, hint=hint) from None
+
+
+def await_jobs(engine: EngineApi, node_id: str, where: object, deadline: Deadline, report: Report = to_log) -> None:
+    """Wait for the jobs that run on a node. Raises JobIsRunning, EngineError, NoManager."""
+    running_jobs.wait(engine, lambda task: task.node_id == node_id, f"stopping the tasks of {where}", deadline, report)
 
 
 def _undo(engine: EngineApi, before: Node, marked: Node, healthy: set[str], deadline: Deadline) -> None:

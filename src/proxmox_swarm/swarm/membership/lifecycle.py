@@ -20,13 +20,14 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
 from proxmox_swarm.swarm.membership import addresses, hostname, join_request, labels
-from proxmox_swarm.swarm.membership.drain import drain, prepare
+from proxmox_swarm.swarm.membership.drain import await_jobs, drain, prepare
 from proxmox_swarm.swarm.membership.join import await_ready, join
 from proxmox_swarm.swarm.membership.member import MemberSpec, MemberState
 from proxmox_swarm.swarm.membership.removal import drop_node, remove
 from proxmox_swarm.swarm.membership.verdict import observe
 from proxmox_swarm.swarm.quorum.roles import demote, is_half_demoted, is_worker, promote
 from proxmox_swarm.swarm.services import extra_task
+from proxmox_swarm.swarm.services.one_writer import Writer, moved_by_drain, to_log
 
 __all__ = ["observe", "reconcile", "remove"]
 
@@ -85,6 +86,8 @@ def reconcile(
                     _prepare_declared_drain(swarm, manager.engine, node, spec.target, drain_timeout or role_timeout)
                 else:
                     labels.supply_images(swarm, manager.engine, node, spec)
+                    if node.availability == "drain":
+                        Writer(manager.engine, swarm.deadline(role_timeout), to_log).wait_on_node(node.id)
                 deadline = swarm.deadline(role_timeout)
                 labels.apply(manager.engine, local.node_id, spec, deadline)
                 if hostname.differs(spec, local.hostname) or hostname.differs(spec, node.hostname):
@@ -101,9 +104,11 @@ def reconcile(
 
 
 def _prepare_declared_drain(swarm: Swarm, engine: EngineApi, node: Node, target: Target, timeout: float) -> None:
-    """Keep a node's services with their data, and drain it now if a service needs an extra task meanwhile."""
+    """Keep a node's services with their data, and drain it now if a service needs an extra task or must stop first."""
     prepare(swarm, engine, node, target)
-    if extra_task.needed(retry_until(partial(Snapshot.read, engine), swarm.deadline(timeout)), node.id):
+    await_jobs(engine, node.id, target, swarm.deadline(timeout))
+    snapshot = retry_until(partial(Snapshot.read, engine), swarm.deadline(timeout))
+    if extra_task.needed(snapshot, node.id) or moved_by_drain(snapshot, node.id):
         drain(swarm.access, engine, node, target, swarm.id, timeout, careful=False)
 
 

@@ -17,12 +17,14 @@ from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Manager, Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
+from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership import labels
-from proxmox_swarm.swarm.membership.drain import drain, prepare
+from proxmox_swarm.swarm.membership.drain import await_jobs, drain, prepare
 from proxmox_swarm.swarm.membership.drain_forecast import Affected
 from proxmox_swarm.swarm.quorum import leadership, reachability
 from proxmox_swarm.swarm.quorum.majority import can_pause, quorum_of
 from proxmox_swarm.swarm.quorum.roles import recovery_hint, retire_dead
+from proxmox_swarm.swarm.services.one_writer import Writer, is_slow_writer, to_log
 
 #: The maximum number of managers (settings/rules/nodes.py). A manager may have to wait for the maintenance of each.
 MAX_MANAGERS = 7
@@ -70,6 +72,8 @@ def with_node_drained(
         prepare(swarm, manager.engine, node, target, report)
         # A single-node swarm is not drained, because its tasks have nowhere to go.
         drains = node.availability != "drain" and node.is_ready and len(all_nodes) > 1
+        if not drains:
+            await_jobs(manager.engine, node.id, target, swarm.deadline(drain_timeout))
         leader = maintenance.drain(manager, drain_timeout if drains else None)
         leader = maintenance.run(action, leader)
         if node.in_raft:
@@ -148,6 +152,8 @@ class _Maintenance:
     drained: bool = False
     #: Whether the other managers can elect a leader without this node. One of two managers cannot.
     has_successor: bool = False
+    #: Whether a container on the node may still write to its data a minute after the drain has begun.
+    has_slow_writers: bool = False
 
     def guard(self, manager: Manager) -> str:
         """Raise QuorumAtRisk unless this manager can go down temporarily. Return the leader's id."""
@@ -176,7 +182,8 @@ class _Maintenance:
         """
         try:
             if drain_timeout is not None:
-                self.drained = True
+                tasks = unfinished_tasks(manager.engine, self.node.id, self._deadline())
+                self.drained, self.has_slow_writers = True, any(is_slow_writer(task.template) for task in tasks)
                 drain(self.swarm.access, manager.engine, self.node, self.target, self.swarm.id, drain_timeout)
             return self.guard(manager) if self.node.in_raft else ""
         except BaseException:
@@ -224,7 +231,10 @@ class _Maintenance:
         if self.drained:
             deadline = self._deadline()
             manager = self.swarm.manager(deadline)
-            nodes.edit(manager.engine, self.node.id, restored, deadline)
+            writer = Writer(manager.engine, deadline, to_log)
+            if self.has_slow_writers:
+                _ignoring_errors(lambda: writer.wait_on_node(self.node.id))
+            nodes.edit(manager.engine, self.node.id, restored, writer.deadline)
 
     def _deadline(self) -> Deadline:
         return self.swarm.deadline(self.back_timeout)

@@ -16,6 +16,7 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.membership.drain import drain as drain_node
 from proxmox_swarm.swarm.membership.drain import prepare
 from proxmox_swarm.swarm.membership.drain_forecast import Affected
+from proxmox_swarm.swarm.services.one_writer import Writer, to_log
 from proxmox_swarm.swarm.services.rollout.data_health import MANUAL_DRAIN
 
 LABEL = MANUAL_DRAIN
@@ -58,6 +59,7 @@ def undrain(swarm: Swarm, target: Target, availability: str) -> str | None:
         labels = {key: value for key, value in current.labels.items() if key != LABEL}
         return current.changed(labels=labels, availability=availability)
 
+    Writer(manager.engine, swarm.deadline(TIMEOUT), to_log).wait_on_node(node.id)
     nodes.edit(manager.engine, node.id, clear, swarm.deadline(TIMEOUT))
     return reason
 

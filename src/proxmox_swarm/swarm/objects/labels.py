@@ -48,6 +48,7 @@ def stopped(spec: ServiceSpec) -> ServiceSpec:
 
 def without_temporary(spec: ServiceSpec) -> ServiceSpec:
     """Return a spec as it was before a drain or a restore scaled it. If it was scaled since, it keeps that number."""
+    spec = spec.released()
     labels = dict(spec.labels)
     if (before := labels.pop(STOPPED, None)) is not None:
         if spec.is_global:
