@@ -67,22 +67,50 @@ def restore_command(
         str,
         typer.Option("--from", metavar="NODE", help="The node that made the backup, if several have their own copy."),
     ] = "",
+    into: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="Replace the data of this other Docker stack, volume or path instead."),
+    ] = None,
+    download: Annotated[
+        Path | None,
+        typer.Option(metavar="PATH", help="Only write the dump or the files to this new path on your computer."),
+    ] = None,
+    file: Annotated[
+        str,
+        typer.Option(metavar="PATH", help="With --download: one file or folder, from the top of the volume or path."),
+    ] = "",
+    skip_jobs: Annotated[
+        bool, typer.Option("--skip-jobs", help="Do not run migrations again, for example to undo one.")
+    ] = False,
     timeout: Annotated[
-        float, typer.Option(metavar="SECONDS", min=1, help="The timeout for starting the services.")
+        float, typer.Option(metavar="SECONDS", min=1, help="The timeout for starting the services, and for each job.")
     ] = START_TIMEOUT,
     stack: ChangedStackOption = DEFAULT_STACK,
     yes: YesOption = False,
 ) -> None:
-    """Restore data from its backup, on its home or on another node.
+    """Restore data from its backup, in its place, into another Docker stack, or to your computer.
 
-    The data's services RESTART once the restored copy is complete. The present data is kept under another name.
+    The data's services RESTART once the restored copy is complete, and migrations that are newer than the backup run
+    again. The present data is kept under another name. With --into or --download, NAME itself is not changed.
     """
     from proxmox_swarm.operations.stacks import backups
     from proxmox_swarm.swarm.transfer.backups.selection import Restore
 
+    if into == "":  # An unset shell variable must not turn a copy into a restore of the source.
+        raise typer.BadParameter("--into needs a name")
+    if download and (into or to or skip_jobs):
+        raise typer.BadParameter("--download changes nothing in the cluster, so omit --into, --to and --skip-jobs")
+    if file and not download:
+        raise typer.BadParameter("use --file only with --download")
+    request = Restore(stack, name, to, source, timeout=timeout, at=at, into=into or "", skip_jobs=skip_jobs)
+    if download:
+        target = download.absolute()
+        enter_stack(stack)
+        backups.download(Path.cwd(), request, target, file, say)
+        return
     confirm = confirmation(stack, yes=yes)
     enter_stack(stack)
-    backups.restore(Path.cwd(), Restore(stack, name, to, source, timeout=timeout, at=at), say, confirm)
+    backups.restore(Path.cwd(), request, say, confirm)
 
 
 def backup_as_data(backup: Backup) -> dict[str, object]:

@@ -6,12 +6,19 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.operations.stacks.move import declared_specs, target_labels
+from proxmox_swarm.compose.compose import services_of
+from proxmox_swarm.operations.stacks.move import declared_stacks, with_declaration
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Confirm, Say, lock_stack
+from proxmox_swarm.swarm.services.expected import compare
+from proxmox_swarm.swarm.status import of_stacks
+from proxmox_swarm.swarm.status.collect import look
+from proxmox_swarm.swarm.status.report import Status
 from proxmox_swarm.swarm.transfer.backups import catalog, run
+from proxmox_swarm.swarm.transfer.backups import download as downloads
 from proxmox_swarm.swarm.transfer.backups import restore as procedure
 from proxmox_swarm.swarm.transfer.backups.agents import Agents
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
@@ -40,18 +47,52 @@ def list_backups(stack: str, project: Path, names: Sequence[str], say: Say) -> l
 
 
 def restore(project: Path, request: Restore, say: Say, confirm: Confirm | None) -> None:
-    """Run a restore under the stack's lock. Raises CommandError, OperationError."""
+    """Run a restore under the stack's lock, and check the Docker stacks afterward. Raises CommandError, OperationError."""
     declared = _declaration(request.stack, project, say)
-    labels = target_labels(declared, request) if request.to else {}
-    request = replace(request, declared_labels=labels, declared=declared_specs(declared, say))
+    request = with_declaration(request, declared, say)
     with lock_stack(open_stack(request.stack, project), say):
-        procedure.restore(Cluster(declared.inventory.swarm, declared.inventory.joined, say), request, confirm)
+        cluster = Cluster(declared.inventory.swarm, declared.inventory.joined, say)
+        stacks = procedure.restore(cluster, request, confirm)
+    if stacks:
+        _require_healthy(declared, cluster, request, stacks)
+
+
+def _require_healthy(declared: Declaration, cluster: Cluster, request: Restore, stacks: set[str]) -> None:
+    inventory, (expected, _) = declared.inventory, declared.services()
+    names = {one.name for one in cluster.before.services if one.spec.stack in stacks}
+    names |= {one.name for one in expected if one.stack in stacks}
+
+    def status() -> Status:
+        found = look(
+            inventory.expected,
+            cluster.swarm.id,
+            managers=inventory.managers,
+            deployed=declared.deployed.services,
+            hosts=False,
+            access=cluster.access,
+        )
+        return found if found.services is None else replace(found, services=compare(found.services, expected))
+
+    cluster.say(f"checking the services of {', '.join(sorted(stacks))}")
+    found = of_stacks.settle(status, names, cluster.swarm.deadline(request.timeout))
+    hint = f"The data is restored. `{hints.command(request.stack, 'status')}` suggests the next step."
+    if found.services is None:
+        raise request.error(f"the services could not be checked: {found.why}", hint)
+    if lines := [f"{one.name}: {one.progress}: {one.reason}" for one in found.services if not one.healthy]:
+        raise request.error("\n".join(["not all services are healthy", *lines]), hint)
+
+
+def download(project: Path, request: Restore, target: Path, file: str, say: Say) -> None:
+    """Write a backup to this computer. Raises CommandError, OperationError."""
+    declared = _declaration(request.stack, project, say)
+    cluster = Cluster(declared.inventory.swarm, declared.inventory.joined, say)
+    downloads.download(cluster, with_declaration(request, declared, say), target, file)
 
 
 def _open(stack: str, project: Path, names: Sequence[str], say: Say) -> tuple[Cluster, Agents, list[str]]:
     declared = _declaration(stack, project, say)
     cluster = Cluster(declared.inventory.swarm, declared.inventory.joined, say)
-    specs = declared_specs(declared, say) if {*names} & {*declared.down} else {}
+    specs = services_of(declared_stacks(declared, say)) if {*names} & {*declared.down} else {}
     keys = {key for name in names for key in keys_of(cluster, name, specs) or [name]}
     return cluster, Agents(cluster.before, cluster.hosts), sorted(keys)
 

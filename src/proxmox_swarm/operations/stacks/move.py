@@ -5,21 +5,23 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import TypeVar
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError, OperationError
-from proxmox_swarm.compose.compose import services_of
+from proxmox_swarm.compose.compose import StackSpec, services_of
 from proxmox_swarm.project.compose_files import read_compose_files
 from proxmox_swarm.project.declaration import Declaration, read_declaration
 from proxmox_swarm.runner.environment import open_stack
 from proxmox_swarm.runner.run import Say, lock_stack
 from proxmox_swarm.swarm.engine.nodes import NAME_LABEL
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.transfer.backups import catalog
 from proxmox_swarm.swarm.transfer.backups.agents import REPORT_TIMEOUT, Agents
 from proxmox_swarm.swarm.transfer.move import procedure, selection
 from proxmox_swarm.swarm.transfer.move.request import Cluster, Request
 from proxmox_swarm.toolchain.errors import ToolchainError
+
+R = TypeVar("R", bound=Request)
 
 
 def move(project: Path, request: Request, say: Say) -> None:
@@ -27,7 +29,7 @@ def move(project: Path, request: Request, say: Say) -> None:
     declared = read_declaration(request.stack, project)
     for warning in declared.warnings:
         say(f"warning: {warning}")
-    request = replace(request, declared_labels=target_labels(declared, request), declared=declared_specs(declared, say))
+    request = with_declaration(request, declared, say)
     with lock_stack(open_stack(request.stack, project), say):
         procedure.move(declared.inventory.swarm, declared.inventory.joined, request, say)
     if request.mode == "copy":
@@ -69,11 +71,17 @@ def target_labels(declared: Declaration, request: Request) -> dict[str, str]:
     raise CommandError(f"stack {request.stack} has no node {request.to}. Its nodes are: {', '.join(deployed)}")
 
 
-def declared_specs(declared: Declaration, say: Say) -> dict[str, ServiceSpec]:
-    """Return ``Request.declared``."""
+def with_declaration(request: R, declared: Declaration, say: Say) -> R:
+    """Return the request with what the settings and the Compose files declare. Raises CommandError."""
+    labels, stacks = target_labels(declared, request) if request.to else {}, declared_stacks(declared, say)
+    after = {name: awaited for stack in stacks for name, awaited in stack.after.items()}
+    return replace(request, declared_labels=labels, declared=services_of(stacks), after=after)
+
+
+def declared_stacks(declared: Declaration, say: Say) -> list[StackSpec]:
+    """Return the Docker stacks in the Compose files, or none if those cannot be read."""
     try:
-        stacks = read_compose_files(declared.project, declared.settings) if declared.settings else {}
+        return list(read_compose_files(declared.project, declared.settings).values()) if declared.settings else []
     except (CommandError, ToolchainError, OSError) as error:
         say(f"warning: cannot read the Compose files, so only the deployed services count: {error}")
-        return {}
-    return services_of(stacks.values())
+        return []

@@ -1,4 +1,4 @@
-"""Remove what a killed drain, restore or ``run`` has left in the swarm."""
+"""Remove what a killed drain or ``run`` has left in the swarm."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from functools import partial
 
 from proxmox_swarm.swarm.engine.errors import none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.objects.labels import EXTRA_TASK, LOADS_DUMP, ONE_OFF
+from proxmox_swarm.swarm.objects.labels import EXTRA_TASK, ONE_OFF
 from proxmox_swarm.swarm.services import extra_task, previous_version
 
 TIMEOUT = 5.0
@@ -22,7 +22,7 @@ def remove(swarm: Swarm) -> Iterator[str]:
             extra_task.remove(engine, service.id, swarm.deadline(TIMEOUT))
             yield f"removed the extra task of {service.name} that an interrupted drain left"
         tasks = engine.tasks({"service": [service.id]}) if ONE_OFF in service.spec.labels else []
-        if tasks and (LOADS_DUMP in service.spec.labels or all(task.has_ended for task in tasks)):
+        if tasks and all(task.has_ended for task in tasks):
             none_if_missing(partial(engine.remove, "services", service.id))
             yield f"removed {service.name}, which an interrupted command left"
     previous_version.remove_outdated(engine, services)

@@ -1,30 +1,32 @@
-"""Restore data: check, prepare complete copies, stop the services, swap the data, set the homes, start the services.
+"""Restore data: check, prepare complete copies, stop the services, swap the data, start the services, run the jobs.
 
-The present data is renamed and never deleted. A label on each stopped service is the only record of a restore, so a
-restore that was killed can be repeated, and `up` starts the services too.
+The present data is renamed and never deleted. A label on each stopped service and on each job that is due records the
+restore, so a restore that was killed can be repeated, and `up` starts the services and runs the jobs too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
 from proxmox_swarm.common import hints
-from proxmox_swarm.swarm.data import homes, mounts
+from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.swarm.data import homes, locations, mounts
 from proxmox_swarm.swarm.data.home_choice import needing_home
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import STACK, Service
 from proxmox_swarm.swarm.objects import labels
 from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import previous_version
-from proxmox_swarm.swarm.transfer.backups import selection
+from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
+from proxmox_swarm.swarm.transfer.backups import into, selection, unfinished
 from proxmox_swarm.swarm.transfer.backups.agents import Agents
 from proxmox_swarm.swarm.transfer.backups.selection import Part, Restore
 from proxmox_swarm.swarm.transfer.backups.staging import Staging, lack_of_space
-from proxmox_swarm.swarm.transfer.move import data_checks, service_checks, users
+from proxmox_swarm.swarm.transfer.move import data_checks, job_choice, jobs, service_checks, users
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 from proxmox_swarm.swarm.transfer.volume_data import SSH_DATA, DataPath, VolumeData
 from proxmox_swarm.swarm.transfer.volume_move import Copy, EmptyStart
@@ -32,50 +34,148 @@ from proxmox_swarm.swarm.transfer.volume_move import Copy, EmptyStart
 
 def restore(
     cluster: Cluster, request: Restore, confirm: Callable[[str], None] | None, data: VolumeData = SSH_DATA
-) -> None:
-    """Restore a volume, a path or a Docker stack. Raises OperationError."""
-    # Judge the services that a killed restore has stopped as they were before.
-    original = [one.with_spec(labels.without_temporary(one.spec)) for one in cluster.before.services]
-    cluster.before = replace(cluster.before, services=original)
-    agents = Agents(cluster.before, cluster.hosts)
-    parts = selection.select(cluster, request, agents.backups())
-    by_node = {part.to: [one for one in parts if one.to == part.to] for part in parts}
-    nodes = [_OnNode(cluster, replace(request, to=to), own, agents, data) for to, own in by_node.items()]
-    services = list({service.id: service for node in nodes for service in node.services}.values())
-    names = ", ".join(service.name for service in services if service.spec.replicas)
+) -> set[str]:
+    """Restore a volume, a path or a Docker stack. Return the Docker stacks that need the data. Raises OperationError."""
+    run = _Restore(cluster, request, data)
     if confirm:
-        confirm(f"Restore {request.name}{f', and restart {names}' if names else ''}? The present data is kept")
+        confirm(run.question())
+    for line in unfinished.remove(cluster.swarm, cluster.hosts, data):
+        cluster.say(line)
     with ExitStack() as cleanup:
-        for node in nodes:
+        for node in run.nodes:
             node.stage(cleanup)
-        with ExitStack() as undo:
-            for service in services:
-                undo.callback(lambda one: retry_until(partial(_start, cluster, one), cluster.limit), service)
-            if names:
-                cluster.say(f"stopping {names}. If this command is killed, run it again")
-            for service in services:
-                retry_until(partial(_stop, cluster, service), cluster.limit)
-            for node in nodes:
-                node.wait_until_unused()
-            undo.pop_all()  # The services must not start with only a part of the restored data.
+        run.stop()
+        run.install()
+    run.start()
+    return run.jobs.stacks
+
+
+class _Restore:
+    """One run of a restore. The constructor checks and describes it."""
+
+    def __init__(self, cluster: Cluster, request: Restore, data: VolumeData) -> None:
+        self.cluster, self.request = cluster, request
+        # Judge the services that a killed restore has stopped as they were before.
+        self.found_stopped = {one.id for one in cluster.before.services if labels.STOPPED in one.spec.labels}
+        original = [one.with_spec(labels.without_temporary(one.spec)) for one in cluster.before.services]
+        cluster.before = replace(cluster.before, services=original)
+        agents = Agents(cluster.before, cluster.hosts)
+        if request.into:
+            parts, self.spared = into.select(cluster, request, agents.backups())
+        else:
+            parts, self.spared = selection.select(cluster, request, agents.backups()), set()
+        self.times = {part.home.key: _time_of(cluster, part) for part in parts}
+        job_choice.require_idle(cluster.before, request, self.times, self.spared)
+        by_node = {part.to: [one for one in parts if one.to == part.to] for part in parts}
+        self.nodes = [_OnNode(cluster, replace(request, to=to), own, agents, data) for to, own in by_node.items()]
+        self.services = list({service.id: service for node in self.nodes for service in node.services}.values())
+        self.names = ", ".join(service.name for service in self.services if service.spec.replicas)
+        self.jobs = job_choice.choose(cluster.before, request, self.times, self.spared, run=not request.skip_jobs)
+        for line in jobs.describe(self.jobs, request):
+            cluster.say(line)
+
+    def question(self) -> str:
+        """Return the question that the user must confirm."""
+        restarts = f", and restart {self.names}" if self.names else ""
+        runs = f", and run {', '.join(job.name for job in self.jobs.run)} again" if self.jobs.run else ""
+        return f"Restore {self.request}{restarts}{runs}? The present data is kept"
+
+    def stop(self) -> None:
+        """Stop the services, and bring over the data that is not restored. After a failure, start them again."""
+        cluster = self.cluster
+        job_choice.require_idle(cluster.snapshot(), self.request, self.times, self.spared)
+        if self.names:
+            cluster.say(f"stopping {self.names}. If this command is killed, run it again")
         try:
-            for node in nodes:
-                node.install()
-            for service in services:
-                retry_until(partial(_start, cluster, service, nodes), cluster.limit)
+            for service in self.services:
+                retry_until(partial(_stop, cluster, service), cluster.limit)
+            if running := _wait_for_exit(cluster, self.services):
+                cause = f"{', '.join(running)} did not stop within the stop_grace_period"
+                raise self.request.error(cause, "No data was changed. Check the node, then run this command again.")
+            for node in self.nodes:
+                node.transfer()
         except BaseException:
-            cluster.say(
-                "warning: the data may be only partly restored, so its services stay stopped. Run this command again"
-            )
+            self._start_unchanged()
             raise
-        cleanup.pop_all()
-    for staging in (staging for node in nodes for staging in node.stagings.values()):
-        staging.agent.adopt(cluster.mount(staging.backup.key, staging.path.node.node).key, staging.backup)
-    if down := users.wait(cluster, [service for service in services if service.spec.replicas], "", request.timeout):
+
+    def _start_unchanged(self) -> None:
+        """Undo :meth:`stop`. An earlier restore may have replaced a part of the data of the services that it stopped."""
+        cluster, left = self.cluster, {service.name for service in self.services}
+        with suppress(OperationError):
+            stopped = [one for one in cluster.snapshot().services if labels.STOPPED in one.spec.labels]
+            left &= {one.name for one in stopped}
+            own = [one for one in stopped if one.name in left and one.id not in self.found_stopped]
+            if own:
+                cluster.say(
+                    f"starting {', '.join(one.name for one in own)} again, as soon as the containers have exited"
+                )
+            running = _wait_for_exit(cluster, own)
+            for service in (one for one in own if one.name not in running):
+                retry_until(partial(_start, cluster, service), cluster.limit)
+                left.remove(service.name)
+        if left:
+            cluster.say(f"warning: still stopped: {', '.join(sorted(left))}. Run this command again")
+
+    def install(self) -> None:
+        """Replace the data. After a failure, the services must not start with only a part of it."""
+        try:
+            jobs.record(self.cluster, self.jobs)
+            for node in self.nodes:
+                node.install()
+        except BaseException:
+            text = "the data may be only partly restored, so its services stay stopped. Run this command again"
+            self.cluster.say(f"warning: {text}")
+            raise
+        for node in self.nodes:
+            node.continue_series()
+
+    def start(self) -> None:
+        """Start the services and run the jobs, in the order of a deployment."""
+        cluster, request, stopped, down = self.cluster, self.request, list(self.services), list[ServiceStatus]()
+
+        def start(due: Sequence[str] = ()) -> None:
+            ready = [one for one in stopped if job_choice.awaited_by(request, one.name).isdisjoint(due)]
+            for service in ready:
+                retry_until(partial(_start, cluster, service, self.nodes), cluster.limit)
+                stopped.remove(service)
+            # A service that has failed may have needed the job that has run since.
+            waiting = [one for one in self.services if one in ready or any(s.service_id == one.id for s in down)]
+            down[:] = users.wait(cluster, [one for one in waiting if one.spec.replicas], "", request.timeout)
+            if due and job_choice.awaited_by(request, due[0]) & {status.name for status in down}:
+                raise self._not_started(down)
+
+        try:
+            jobs.run_all(cluster, request, self.jobs, start)
+            start()
+        except OperationError:
+            # As in a deployment, a failed job does not keep a service down.
+            for service in list(stopped):
+                retry_until(partial(_start, cluster, service, self.nodes), cluster.limit)
+                stopped.remove(service)
+            raise
+        finally:
+            if stopped:
+                names = ", ".join(service.name for service in stopped)
+                cluster.say(f"warning: the data is restored. To start {names}, run `{hints.up(request.stack)}`")
+        if down:
+            raise self._not_started(down)
+        cluster.say(f"restored {request}{f', and started {self.names}' if self.names else ''}")
+
+    def _not_started(self, down: Sequence[ServiceStatus]) -> OperationError:
         cause = "; ".join(f"{status.name} did not start: {status.reason}" for status in down)
-        logs = hints.command(request.stack, "logs", down[0].name)
-        raise request.error(cause, f"The data is restored. `{logs}` may show why, and --at selects an older backup.")
-    cluster.say(f"restored {request.name}{f', and started {names}' if names else ''}")
+        logs = hints.command(self.request.stack, "logs", down[0].name)
+        return self.request.error(
+            cause, f"The data is restored. `{logs}` may show why, and --at selects an older backup."
+        )
+
+
+def _time_of(cluster: Cluster, part: Part) -> float:
+    """Return the time up to which a part's new data has the work of its jobs."""
+    if part.origin:  # Other jobs have worked on that data.
+        return job_choice.EMPTY
+    if part.backup:
+        return part.backup.time
+    return job_choice.CURRENT if cluster.responding(part.home.node) else job_choice.EMPTY
 
 
 class _OnNode:
@@ -84,7 +184,7 @@ class _OnNode:
     def __init__(
         self, cluster: Cluster, request: Restore, parts: Sequence[Part], agents: Agents, data: VolumeData
     ) -> None:
-        self.cluster, self.request, self.data = cluster, request, data
+        self.cluster, self.request, self.data, self.parts = cluster, request, data, parts
         self.group, agent = [part.home for part in parts], agents.require(request.to)
         self.on = {request.to, *(home.node for home in self.group)}
         self.services = [one for one in users.using(cluster.before, self.group) if self._uses_this_copy(one)]
@@ -101,7 +201,7 @@ class _OnNode:
         for part in parts:
             home, what = part.home, f"{part.home.key} on {request.to}"
             if part.backup:
-                cluster.say(f"{what}: {part.backup}")
+                cluster.say(f"{what}: {part.backup}{f' of {part.origin}' if part.origin else ''}")
                 continue
             is_lost = not cluster.responding(home.node)
             cluster.say(f"{what}: {'has no backup, and STARTS EMPTY' if is_lost else f'is copied from {home.node}'}")
@@ -132,16 +232,28 @@ class _OnNode:
 
     def _check_storage(self) -> None:
         request, disks = self.request, []
-        for staging in self.stagings.values():
-            disks.append((staging, staging.disk()))
+        for key, staging in self.stagings.items():
+            disks.append((staging, disk := staging.disk()))
+            self._require_apart(key, disk.path)
             if staging.backup.dump:
                 staging.loader()
         if lack := lack_of_space(disks):
             raise request.error(lack, "Nothing was changed. Free up space, or choose another node with --to.")
 
+    def _require_apart(self, key: str, path: str) -> None:
+        """Raise SwarmError if the data at this real path is a source of --into under another name."""
+        for origin in (part.origin for part in self.parts if part.origin not in ("", key)):
+            if "path" in map(mounts.kind_of, (key, origin)):
+                source = data_checks.locate(self.cluster, origin, self.cluster.host(self.request.to))[0]
+                if source.path and mounts.overlap(self.data.measure(source).path, path):
+                    cause = f"{key} and {origin} lead to the same folder on {self.request.to}"
+                    raise self.request.error(cause, "Give the copy its own volumes and paths.")
+
     def stage(self, cleanup: ExitStack) -> None:
         """Prepare the copies. A folder inside another restored folder becomes a part of that folder's copy."""
         self._staged: dict[str, str] = {}
+        for transfer in self.transfers:
+            self._record(transfer.to, cleanup)
         for key, staging in self.stagings.items():
             if outer := next((one for one in self._staged if mounts.is_within(key, one)), ""):
                 inside = DataPath(staging.path.node, self._staged[outer] + key.removeprefix(outer))
@@ -150,25 +262,22 @@ class _OnNode:
                 replace(staging, path=inside).run(self.request.timeout)
                 self.data.install(inside, {}, "")
             else:
-                cleanup.callback(staging.clear)
+                self._record(staging.path, cleanup)
                 self._staged[key] = staging.run(self.request.timeout)
 
-    def wait_until_unused(self) -> None:
-        """Wait for the services to stop, and then bring over the data that is not restored."""
-        cluster = self.cluster
+    def _record(self, path: DataPath, cleanup: ExitStack) -> None:
+        def clear() -> None:
+            with suppress(OperationError):  # The record stays for the next restore or `up`.
+                unfinished.clear(self.cluster.swarm, path, self.data)
 
-        def have_stopped() -> bool | None:
-            now, ids = (
-                cluster.snapshot(),
-                {n.id for name, n in cluster.nodes.items() if name in self.on and cluster.responding(name)},
-            )
-            active = any(t.is_on_node and t.node_id in ids for one in self.services for t in now.tasks_of(one))
-            return not active or None
+        cleanup.callback(clear)
+        unfinished.record(self.cluster.swarm, path)
 
-        users.stop_deadline(cluster, self.services).poll(have_stopped, 0.2)
+    def transfer(self) -> None:
+        """Bring over the data that is not restored. The services must have stopped."""
         self._require_unused()
         for transfer in self.transfers:
-            transfer.run(self.data, cluster.say, self._require_unused)
+            transfer.run(self.data, self.cluster.say, self._require_unused)
 
     def _require_unused(self) -> None:
         if running := users.containers(self.cluster, self.group, self.on):
@@ -187,6 +296,36 @@ class _OnNode:
             home.arrived(to) for home in self.group if home in cluster.homes or home.key not in without_home
         ]
         homes.write(cluster.engine, self.arrived, cluster.hosts, cluster.limit)
+
+    def continue_series(self) -> None:
+        """Let the data continue the series of its backups. A copy for --into begins its own."""
+        for part in (part for part in self.parts if part.backup and not part.origin):
+            staging = self.stagings[part.home.key]
+            staging.agent.adopt(self.cluster.mount(staging.backup.key, part.to).key, staging.backup)
+
+
+def _wait_for_exit(cluster: Cluster, services: Sequence[Service]) -> list[str]:
+    """Wait for the containers of stopped services on all nodes. Return the services that still have one.
+
+    The tasks alone do not tell: Swarm rejects a global service's task at once, while its container is stopping.
+    """
+    running: set[str] = set()
+
+    def have_exited() -> bool | None:
+        now = cluster.snapshot()
+        used = {task.node_id for one in services for task in (*cluster.before.tasks_of(one), *now.tasks_of(one))}
+        hosts = [host for name, node in cluster.nodes.items() if node.id in used and (host := cluster.responding(name))]
+        answers = locations.ask_each(hosts, lambda host: cluster.access.engine(host).running_containers())
+        names = {container.service for listed in answers.values() for container in listed}
+        asked = {cluster.nodes[name].id for name in answers}
+        running.clear()
+        for service in services:
+            if service.name in names or any(t.is_on_node and t.node_id in asked for t in now.tasks_of(service)):
+                running.add(service.name)
+        return not running or None
+
+    users.stop_deadline(cluster, services).poll(have_exited, users.POLL)
+    return sorted(running)
 
 
 def _stop(cluster: Cluster, service: Service) -> None:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import hints, manual
 from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.data.home_choice import lasting_data
 from proxmox_swarm.swarm.data.homes import Home
@@ -29,10 +29,16 @@ class Restore(Request):
     """The request for a restore. ``name`` may also be a Docker stack, and ``to`` and ``at`` may be empty."""
 
     at: str = ""
+    #: The Docker stack, volume or path that gets the data instead of ``name``.
+    into: str = ""
+    skip_jobs: bool = False
 
     def error(self, cause: str, hint: str) -> SwarmError:
         """Return the error for a restore that is refused or has failed."""
-        return SwarmError(f"restoring {self.name}", cause=cause, hint=hint)
+        return SwarmError(f"restoring {self}", cause=cause, hint=hint)
+
+    def __str__(self) -> str:
+        return f"{self.name} into {self.into}" if self.into not in ("", self.name) else self.name
 
 
 @dataclass(frozen=True)
@@ -42,6 +48,8 @@ class Part:
     home: Home
     to: str
     backup: Backup | None
+    #: With --into, the key of the data that the backup was made of.
+    origin: str = ""
 
 
 def keys_of(cluster: Cluster, name: str, declared: Mapping[str, ServiceSpec]) -> list[str]:
@@ -54,9 +62,9 @@ def keys_of(cluster: Cluster, name: str, declared: Mapping[str, ServiceSpec]) ->
     return sorted({mount.key for spec in own for mount in lasting_data(spec)})
 
 
-def select(cluster: Cluster, request: Restore, backups: Sequence[Backup]) -> list[Part]:
-    """Return the parts of a restore, with each folder before the folders inside it. Raises SwarmError."""
-    keys = keys_of(cluster, request.name, request.declared)
+def select(cluster: Cluster, request: Restore, backups: Sequence[Backup], keys: Sequence[str] = ()) -> list[Part]:
+    """Return the parts for the named data or these keys, each folder before those inside it. Raises SwarmError."""
+    keys = keys or keys_of(cluster, request.name, request.declared)
     parts = {key: _named(cluster, request, key, backups) for key in _saved(cluster, request, keys, backups)}
     for part in list(parts.values()):
         for home in selection.together(cluster, replace(request, to=part.to), part.home):
@@ -68,11 +76,25 @@ def select(cluster: Cluster, request: Restore, backups: Sequence[Backup]) -> lis
     return [part for _, part in sorted(parts.items())]
 
 
+def saved(cluster: Cluster, request: Restore, backups: Sequence[Backup]) -> list[str]:
+    """Return the keys of the named data that has a backup, also if this cluster lacks its stack. Raises SwarmError."""
+    keys = keys_of(cluster, request.name, request.declared)
+    if not any(catalog.of_key(backups, key) for key in keys):
+        keys = [one.key for one in backups if one.stack == request.name]
+    return _saved(cluster, request, keys, backups)
+
+
+def backup_of(cluster: Cluster, request: Restore, key: str, backups: Sequence[Backup]) -> Backup:
+    """Return the backup to read, for data that is not replaced itself. Raises SwarmError."""
+    copies = _copies(cluster, key)
+    return _choose(cluster, request, copies[0] if len(copies) == 1 else Home(key, request.source), backups)
+
+
 def _saved(cluster: Cluster, request: Restore, keys: Sequence[str], backups: Sequence[Backup]) -> list[str]:
     """Return those of these keys that have a backup. A template without a home stands for each of its volumes."""
     homed = {home.key for home in cluster.homes}
-    if saved := {key if key in homed else one.key for key in keys for one in catalog.of_key(backups, key)}:
-        return sorted(saved)
+    if found := {key if key in homed else one.key for key in keys for one in catalog.of_key(backups, key)}:
+        return sorted(found)
     close = difflib.get_close_matches(request.name, {one.key for one in backups}, n=1)
     suggestion = f"Did you mean {close[0]}? " if close else ""
     raise request.error("the repository has no backup of it", suggestion + _listing(request))
@@ -85,7 +107,7 @@ def _following(cluster: Cluster, request: Restore, part: Part, home: Home, backu
     is_replaced = (mounts.overlap if moves else mounts.is_within)(home.key, part.home.key)
     if is_replaced and not has_backup:
         cause = f"it overlaps {mounts.describe(home.key)}, which has no backup"
-        raise request.error(cause, "Restore the files manually: see `proxmox-swarm docs backups`.")
+        raise request.error(cause, f"See {manual.page('backups#restore-single-files')}.")
     if not is_replaced and home.node == part.to:
         return None
     if is_replaced or (not cluster.responding(home.node) and has_backup):

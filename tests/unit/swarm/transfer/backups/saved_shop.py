@@ -18,6 +18,8 @@ from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.engine.api import Json
 from proxmox_swarm.swarm.engine.service_view import STACK, Service
 from proxmox_swarm.swarm.objects.placement import is_schedulable
+from proxmox_swarm.swarm.services.rollout import watch
+from proxmox_swarm.swarm.services.rollout.health import compute_statuses
 from proxmox_swarm.swarm.transfer.backups import restore
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.backups.selection import Restore
@@ -43,12 +45,15 @@ class SavedShop(Shop):
 
     def __init__(self) -> None:
         super().__init__()
+        watch._watches.clear()  # Each shop has the same swarm ID, and a clock of its own.
         self.saved: dict[Backup, str] = {}
         self.series: dict[str, str] = {}
         self.volume_labels: dict[str, Mapping[str, str]] = {}
         self.log: list[str] = []
         self.failing_jobs: set[str] = set()
         self.job_seconds = 2.0
+        self.after: dict[str, list[str]] = {}
+        self.stacks: set[str] = set()
         self.networks: dict[str, str] = {}
         self._scaled_down: set[str] = set()
 
@@ -74,10 +79,10 @@ class SavedShop(Shop):
         job = self.world.add_service(self.store, name, {}, ContainerSpec=container, RestartPolicy={"Condition": "none"})
         job["Spec"]["Mode"] = more.get("mode", {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}})
         job["JobStatus"] = {"JobIteration": {"Index": 0}}
-        self._describe(job, stack, networks)
-        job["Spec"]["Labels"] |= more.get("labels", {})
         status = {"State": "complete", "Timestamp": _timestamp(hours_ago)}
         self.world.add_task(job, self.nodes["a"], 0, DesiredState="complete", Status=status, JobIteration={"Index": 0})
+        self._describe(job, stack, networks)
+        job["Spec"]["Labels"] |= more.get("labels", {})
         return job
 
     def _describe(self, service: Json, stack: str, networks: Sequence[str]) -> None:
@@ -86,7 +91,7 @@ class SavedShop(Shop):
         for index, mount in enumerate(template["ContainerSpec"]["Mounts"]):
             mount.update(Target=f"/{index}", VolumeOptions={"Labels": {STACK: stack}})
         for name in (name for name in networks if name not in self.networks):
-            self.networks[name] = self.engine.make("networks", {"Name": name, "Driver": "overlay"})
+            self.networks[name] = self.engine.make("networks", {"Name": name, "Driver": "overlay", "Ingress": False})
         alias = service["Spec"]["Name"].removeprefix(f"{stack}_")
         template["Networks"] = [{"Target": self.networks[name], "Aliases": [alias]} for name in networks]
 
@@ -107,7 +112,8 @@ class SavedShop(Shop):
 
         self.output.clear()
         with mock.patch.object(restore, "Agents", lambda *_: self), mock.patch.object(Staging, "run", download):
-            restore.restore(self.cluster(), Restore("prod", name, to, **more), confirm, self)
+            request = Restore("prod", name, to, after=self.after, **more)
+            self.stacks = restore.restore(self.cluster(), request, confirm, self)
         return re.sub(r"\d{8}-\d{6}", "TIME", "\n".join(self.output))
 
     def cluster(self) -> Cluster:
@@ -121,6 +127,10 @@ class SavedShop(Shop):
         assert (self.data, self.running(), self.homes(), self.log) == before
         assert not self.staged
         return raised.value
+
+    def unhealthy(self) -> list[str]:
+        now = self.cluster().before
+        return [one.name for one in compute_statuses(now.services, now.tasks, now.nodes) if not one.healthy]
 
     def previous(self) -> list[str]:
         return sorted(text for (_, key), text in self.data.items() if ".before-restore-" in key)

@@ -9,6 +9,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError, OperationError
 from proxmox_swarm.swarm.data.homes import Home
+from proxmox_swarm.swarm.engine.errors import EngineError
 from tests import golden
 from tests.unit.swarm.transfer.backups.saved_shop import SavedShop
 from tests.unit.swarm.transfer.move.test_interruptions import Killed
@@ -193,3 +194,66 @@ def test_a_killed_restore_loses_nothing_and_can_be_repeated(to: str) -> None:
         shop.restore(to=to)
         assert_restored(shop, to)
         assert sum(text.rstrip(".") == "x" for text in shop.data.values()) == 2
+
+
+def test_after_a_failure_a_service_never_runs_with_a_part_of_the_restored_data() -> None:
+    ends = set()
+    for shop in interrupted(EngineError(500, "failed", target="m")):
+        shop.wait(3)
+        texts = {shop.data["a", key].rstrip(".") for key in KEYS}
+        ends.add((*sorted(texts), bool(shop.running())))
+    assert ends >= {("x", True), ("saved", "x", False), ("saved", True)}
+    assert ("saved", "x", True) not in ends
+
+
+def test_a_global_service_starts_only_after_its_slow_container_has_exited() -> None:
+    """Swarm rejects its task at once, while the container is still stopping."""
+    shop = SavedShop()
+    shop.service("shop_db", "shop_data", held=False)["Spec"]["Mode"] = {"Global": {}}
+    shop.save("shop_data")
+    shop.stopping = 20
+    shop.restore()
+    assert (shop.data["a", "shop_data"], shop.previous(), shop.running()) == ("saved", ["x."], {"shop_db": "a"})
+
+
+def test_after_ctrl_c_the_service_starts_again_once_its_container_has_exited() -> None:
+    shop, raised = new_shop(), list[str]()
+    shop.stopping = 20
+
+    def interrupt(call: str) -> None:
+        if shop.world.events and not raised:
+            raised.append(call)
+            raise KeyboardInterrupt
+
+    shop.on_step = interrupt
+    with pytest.raises(KeyboardInterrupt):
+        shop.restore()
+    shop.wait(1)
+    assert (shop.data["a", "shop_data"], shop.running(), shop.log) == ("x.", {"shop_db": "a"}, ["shop_db"])
+
+
+def test_a_container_that_never_exits_gets_no_second_one_beside_it() -> None:
+    shop = new_shop()
+    shop.stopping = 10_000
+    with golden.raises(OperationError, "shop_db"):
+        shop.restore()
+    golden.check(shop.output[-1], "shop_db")
+    shop.wait(1)
+    assert (shop.data["a", "shop_data"], shop.log) == ("x", [])
+
+
+def test_a_failed_repetition_does_not_start_a_service_with_partly_restored_data() -> None:
+    shop = new_shop()
+
+    def kill(call: str) -> None:
+        if shop.previous():
+            raise Killed
+
+    shop.on_step = kill
+    with pytest.raises(Killed):
+        shop.restore()
+    shop.on_step = lambda call: shop.container("a", "manual", "shop_data") if call == "download" else None
+    with pytest.raises(OperationError):
+        shop.restore()
+    shop.wait(2)
+    assert "shop_db" not in shop.running()
