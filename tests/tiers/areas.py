@@ -24,6 +24,7 @@ COMPOSE = [
 TRANSITIONS = "lab/stacks/transitions/*"
 HOMES = "lab/stacks/test_data_homes"
 DATA_LOSS = "lab/nodes/test_data_loss"
+RESTORED_APP = "lab/recovery/test_restored_application"
 WAITING = "lab/stacks/test_waiting_for_data"
 DUMPS = ["lab/recovery/test_database_dumps", "lab/recovery/test_volume_backups", "contract/test_dump_recipes"]
 SERVICES = [
@@ -281,10 +282,16 @@ AREAS = {
     "settings/rules/": JOURNEYS,
     "settings/schema/": [*JOURNEYS, UPGRADE],
     **{
-        path: ["lab/recovery/test_volume_backups", "lab/stacks/shipped/test_backup", "lab/recovery/test_usable_backups"]
+        path: [
+            "lab/recovery/test_volume_backups",
+            RESTORED_APP,
+            "lab/stacks/shipped/test_backup",
+            "lab/recovery/test_usable_backups",
+        ]
         for path in ("swarm/transfer/backups/", "operations/stacks/backups", "cli/volume_backups", "plan/backups")
     },
     **{path: ["lab/recovery/test_status_effects"] for path in ("host/probes", "host/remote/probes")},
+    **{path: [RESTORED_APP] for path in ("swarm/transfer/move/job", "swarm/status/of_stacks", "host/output")},
     "stacks/backup/": [
         "lab/recovery/test_usable_backups",
         "lab/recovery/test_volume_backups",

@@ -59,6 +59,8 @@ EXAMPLES = {
     "proxmox-swarm volumes restore": {
         "Restore a volume as it was two days ago": "proxmox-swarm volumes restore shop_data --at 2d --stack prod",
         "Restore a Docker stack on another node": "proxmox-swarm volumes restore shop --to worker-2 --stack prod",
+        "Put the last backup into a staging copy": "proxmox-swarm volumes restore shop --into staging --stack prod",
+        "Download the dump of a database": "proxmox-swarm volumes restore shop_db --download shop.sql --stack prod",
     },
     "proxmox-swarm volumes move": {
         "Move a volume and its services to worker-2": "proxmox-swarm volumes move shop_data --to worker-2 --stack prod",

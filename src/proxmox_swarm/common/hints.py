@@ -31,7 +31,7 @@ _STACK = "PROXMOX_SWARM_HINT_STACK"
 #: A quoted command that works on one Pulumi stack, and does not name it.
 _WITHOUT_STACK = re.compile(
     rf"`{PROGRAM} (?![^`]*--stack)"
-    r"((?:forget-host|recover|restore|secret|setup|shell|stacks|start|status|undrain|unlock|up|volumes)\b[^`]*)`"
+    r"((?:forget-host|recover|restore|run|secret|setup|shell|stacks|start|status|undrain|unlock|up|volumes)\b[^`]*)`"
 )
 #: How messages suggest a retry. The code that raises an error does not know which command is running.
 _UP_AGAIN = "`up` again"

@@ -90,7 +90,10 @@ def run_command(
     service: Annotated[
         str, typer.Argument(metavar="SERVICE", help="A service, or a Docker stack that has only one service.")
     ],
-    command: Annotated[list[str], typer.Argument(metavar="-- COMMAND...", help="Replaces the service's command.")],
+    command: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[-- COMMAND...]", help="Replaces the service's command. Without it, a job runs again."),
+    ] = None,
     write: Annotated[
         bool, typer.Option("--write", help="Let the command write to the service's volumes, even while it runs.")
     ] = False,
@@ -100,7 +103,7 @@ def run_command(
 
     Volumes are read-only, and there is no standard input. Exits with the command's exit status.
     """
-    sys.exit(run(_declaration(stack), service, command, write=write))
+    sys.exit(run(_declaration(stack), service, command or [], write=write))
 
 
 def _declaration(stack: str) -> Declaration:

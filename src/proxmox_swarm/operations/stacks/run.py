@@ -14,6 +14,8 @@ from proxmox_swarm.operations.stacks import lookup
 from proxmox_swarm.project.declaration import Declaration
 from proxmox_swarm.swarm.objects.placement import is_schedulable
 from proxmox_swarm.swarm.services import one_off
+from proxmox_swarm.swarm.transfer.move import jobs
+from proxmox_swarm.swarm.transfer.move.request import Cluster
 
 
 def run(declared: Declaration, name: str, command: Sequence[str], *, write: bool) -> int:
@@ -21,6 +23,9 @@ def run(declared: Declaration, name: str, command: Sequence[str], *, write: bool
     swarm = declared.inventory.swarm
     found = lookup.snapshot(swarm)
     service, members = lookup.one_service(name, found, declared), lookup.members(declared, found)
+    if not command:
+        jobs.run_again(Cluster(swarm, declared.inventory.joined, print), service)
+        return 0
     eligible = {n.id: host for n in found.nodes if is_schedulable(service.spec, n) and (host := members[n.id].target)}
     if not eligible:
         raise CommandError(f"no managed node can run {service.name} now. `proxmox-swarm status` shows why")

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import OperationError
@@ -212,10 +213,11 @@ def _remove_leftovers(state: State, say: Say) -> None:
     from proxmox_swarm.host.locate import locate_all  # these load the Docker and SSH libraries
     from proxmox_swarm.swarm.cluster import quick_look
     from proxmox_swarm.swarm.services import leftovers
+    from proxmox_swarm.swarm.transfer.backups import unfinished
 
     with suppress(OperationError):  # the report shows an unreachable swarm
         if swarm := quick_look.find(locate_all(state.manager_targets), state.swarm_id):
-            for line in leftovers.remove(swarm):
+            for line in chain(leftovers.remove(swarm), unfinished.remove(swarm, [*state.member_targets.values()])):
                 say(progress_line("cleanup", line, 0))
 
 

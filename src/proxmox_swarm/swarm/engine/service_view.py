@@ -251,7 +251,11 @@ class ServiceSpec(View):
 
     def halted(self) -> ServiceSpec:
         """Return the spec of a replicated job that starts no task."""
-        return self._with({"MaxConcurrent": 0, "TotalCompletions": self.total_completions}, "Mode", "ReplicatedJob")
+        return self.with_max_concurrent(0)
+
+    def with_max_concurrent(self, count: int) -> ServiceSpec:
+        """Return the spec of a replicated job that runs this number of tasks at a time."""
+        return self._with({"MaxConcurrent": count, "TotalCompletions": self.total_completions}, "Mode", "ReplicatedJob")
 
     def starting_first(self) -> ServiceSpec:
         """Return the spec with the order start-first for updates and rollbacks, except where it declares another."""

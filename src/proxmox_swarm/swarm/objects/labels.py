@@ -32,6 +32,11 @@ ONE_OFF = "proxmox-swarm.run"
 LOADS_DUMP = "proxmox-swarm.loads-dump"
 #: The number of replicas that a service had before a restore stopped it.
 STOPPED = "proxmox-swarm.replicas-before-restore"
+#: Marks a job that must run again because its data was replaced. The value is its former ``max_concurrent``.
+DUE = "proxmox-swarm.due"
+#: Whether a job runs again if a restore or a move has replaced its work. By default, only a migration does.
+AFTER_RESTORE = "proxmox-swarm.after-restore"
+RUN, SKIP = "run", "skip"
 #: A global service cannot be scaled, so a restore stops it with a constraint that no node meets.
 _NOWHERE = "node.labels.proxmox-swarm.restore==finished"
 #: Marks the service of the Docker stack `backup`.
@@ -81,6 +86,7 @@ def objections(labels: object) -> list[str]:
         AUTO_UPDATE: ("true", "false"),
         VOLUMES: (ANYWHERE,),
         LIFETIME: (ONE_SHOT, LONG_RUNNING),
+        AFTER_RESTORE: (RUN, SKIP),
     }
     return [
         f"the deploy label {label} is {labels[label]!r}, but must be {' or '.join(map(repr, values))}"

@@ -32,6 +32,7 @@ from proxmox_swarm.swarm.membership import addresses, manual_drain
 from proxmox_swarm.swarm.membership.enrolled import is_enrolled
 from proxmox_swarm.swarm.membership.member import MemberSpec
 from proxmox_swarm.swarm.membership.verdict import compare, judge, taken_identity, with_stale_address
+from proxmox_swarm.swarm.objects.labels import LOADS_DUMP
 from proxmox_swarm.swarm.services import rebalance
 from proxmox_swarm.swarm.services.expected import ExpectedService, with_history
 from proxmox_swarm.swarm.services.rollout import data_health, health
@@ -40,6 +41,8 @@ from proxmox_swarm.swarm.status import backups, effects
 from proxmox_swarm.swarm.status.node_list import NodeList
 from proxmox_swarm.swarm.status.probing import Round
 from proxmox_swarm.swarm.status.report import ExpectedNode, NodeCertificate, NodeStatus, Status
+from proxmox_swarm.swarm.transfer.backups import unfinished
+from proxmox_swarm.swarm.transfer.move import jobs
 
 #: Seconds after which collection stops waiting. A machine that is powered off takes 6 s to fail, and an engine that has
 #: lost its quorum takes 20 s for its first response.
@@ -180,6 +183,7 @@ def _with_probes(status: Status, view: _Lists, first: Round, *, thorough: bool) 
     except OperationError as error:
         found = effects.Effects(notes=[f"the probes of the tasks were interrupted: {_first_line(error)}"])
     failing, notes = backups.examine(first, view.swarm)
+    notes = [*notes, *unfinished.notes(view.swarm, view.snapshot.services), *jobs.notes(view.swarm, view.snapshot)]
     services = []
     for service in view.services:
         own = [problem for problem in found.problems if (problem.kind, problem.subject) == ("service", service.name)]
@@ -213,7 +217,8 @@ def _read_lists(swarm: Swarm, deployed: Sequence[ExpectedService], hosts: Sequen
 
     def attempt() -> _Lists:
         inspected, snapshot = engine.swarm_inspect(), Snapshot.read(engine)
-        statuses = health.compute_statuses(with_history(snapshot.services, deployed), snapshot.tasks, snapshot.nodes)
+        lasting = [service for service in snapshot.services if LOADS_DUMP not in service.spec.labels]
+        statuses = health.compute_statuses(with_history(lasting, deployed), snapshot.tasks, snapshot.nodes)
         survey = Survey.of(snapshot, homes.of_swarm(inspected), hosts, swarm.access)
         statuses = data_health.with_data(with_crash_loops(statuses, snapshot), survey)
         uneven = tuple(plan.name for plan in rebalance.uneven(snapshot, hosts, swarm.access)) if spread else ()

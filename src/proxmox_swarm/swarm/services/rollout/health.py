@@ -20,6 +20,7 @@ from proxmox_swarm.swarm.engine import node_names, offline_label
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.service_view import HOLD, Mode, Service
 from proxmox_swarm.swarm.engine.task_view import Task, group_tasks
+from proxmox_swarm.swarm.objects.labels import DUE
 from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run, room, wrong_architecture
 from proxmox_swarm.swarm.services.rollout import lifetime
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem, Remedy
@@ -202,6 +203,9 @@ def _judge_job(service: Service, mode: Mode, slots: _Slots, down: set[str], by_i
     failing = [t for history in open_slots if any(error_of(task) for task in history) for t in history]
     healthy = completed >= wanted or not failing
     reason = "" if healthy else _reason(failing, down, by_id)
+    if DUE in service.spec.labels:
+        reason = "it has not completed since its data was replaced, and runs again in the next deployment"
+        return ServiceStatus(service.id, service.name, mode, running, wanted, completed, False, reason, needs_up=True)
     if wanted and not service.spec.max_concurrent:
         healthy, reason = False, "it failed in the last deployment, and runs again in the next one"
     return ServiceStatus(service.id, service.name, mode, running, wanted, completed, healthy, reason)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import posixpath
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 
 from proxmox_swarm.common import hints, manual
@@ -15,7 +16,7 @@ from proxmox_swarm.swarm.data import homes, locations, volume_names
 from proxmox_swarm.swarm.data.mounts import Mount
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.parallel import map_parallel
-from proxmox_swarm.swarm.transfer.backups import catalog, destination, records, reports
+from proxmox_swarm.swarm.transfer.backups import catalog, destination, records, reports, unfinished
 from proxmox_swarm.swarm.transfer.backups.agents import SCRIPT, Agent, Agents
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.backups.staging import Staging, lack_of_space
@@ -130,6 +131,7 @@ def verify(cluster: Cluster, agents: Agents, keys: Sequence[str], data: VolumeDa
         try:
             if lack := lack_of_space([(staging, staging.disk())]):
                 raise SwarmError(f"verifying the backup of {backup.key}", cause=lack, hint="Free up space.")
+            unfinished.record(cluster.swarm, path)
             copy = staging.run(START_TIMEOUT, verify=True)
             records.loaded(cluster, [backup])
             verdict = f"verified {backup}: it loads" if backup.dump else _check_files(agents, agent, backup, copy)
@@ -137,7 +139,8 @@ def verify(cluster: Cluster, agents: Agents, keys: Sequence[str], data: VolumeDa
         except OperationError as error:
             failures.append(error)
         finally:
-            staging.clear()
+            with suppress(OperationError):  # The record stays for the next restore or `up`.
+                unfinished.clear(cluster.swarm, path, data)
     return failures
 
 

@@ -6,11 +6,9 @@ import json
 import posixpath
 import stat
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 
 from proxmox_swarm.common import manual
-from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.swarm.data import mounts, volume_names
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service
@@ -89,11 +87,6 @@ class Staging:
         words = [f"/host{staged}", f"/{name}", f"{backup.id}:{folder}", *["--verify"] * verify]
         self.agent.run(["sh", "-ec", _RESTORE, "sh", *words], f"downloading the backup of {backup.key}", progress)
         return staged
-
-    def clear(self) -> None:
-        """Remove a copy that was not installed. If that fails, the next restore to the node removes it."""
-        with suppress(OperationError):
-            self.data.clear(self.path)
 
     def _remove_loaders(self) -> None:
         for service in self.cluster.before.services:

@@ -22,7 +22,7 @@ from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.services import running_jobs
 from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
-from proxmox_swarm.swarm.transfer.move import data_checks, selection, service_checks, users
+from proxmox_swarm.swarm.transfer.move import data_checks, job_choice, jobs, selection, service_checks, users
 from proxmox_swarm.swarm.transfer.move.request import Cluster, Request
 from proxmox_swarm.swarm.transfer.volume_data import SSH_DATA, VolumeData
 from proxmox_swarm.swarm.transfer.volume_move import EmptyStart
@@ -61,6 +61,8 @@ class _Move:
         target = None if request.manual else cluster.nodes.get(request.to)
         loose = users.loose(cluster.before, cluster.homes, [self.named.key])
         self.loose = [service for service in loose if target and not service_checks.excluding(service.spec, target)]
+        self.times = job_choice.times_of_move(request, self.group)
+        self.jobs = job_choice.choose(cluster.before, request, self.times)
 
     def run(self) -> list[ServiceStatus]:
         """Make the target the home, and return the status of the services that did not start there."""
@@ -82,7 +84,7 @@ class _Move:
             self._writer().update(service.id, self._with_home_constraints)
         down = self._start(request.to)
         self._clear({home.moving_to for home in self.group} - {"", request.to})
-        return down
+        return jobs.run_after_move(self.cluster, request, self.jobs, down, lambda: self._start(request.to))
 
     def _transfer(self) -> None:
         cluster, request, leaving = self.cluster, self.request, self.leaving
@@ -92,10 +94,13 @@ class _Move:
             service_checks.require_available(cluster, request)
             service_checks.require_runnable(cluster, request, self.group, self.held)
         following = {one.id for one in self.held if running_jobs.runs_to_completion(one.spec)}
-        if jobs := running_jobs.find(cluster.before, lambda task: task.service_id in following):
-            raise request.error(f"the job {jobs[0]} is running", running_jobs.advice(jobs))
+        if busy := running_jobs.find(cluster.before, lambda task: task.service_id in following):
+            raise request.error(f"the job {busy[0]} is running", running_jobs.advice(busy))
         service_checks.require_stoppable(cluster, request, leaving, self.held)
         steps = data_checks.plan(cluster, request, leaving, self.named, self.data)
+        job_choice.require_idle(cluster.before, request, self.times)
+        for line in jobs.describe(self.jobs, request):
+            self.say(line)
 
         if self.wanted:
             self.say(f"stopping {', '.join(service.name for service in self.wanted)}")
@@ -121,6 +126,7 @@ class _Move:
         require_unused()
         for service in () if request.manual else self.held:
             self._writer().update(service.id, self._without_old_constraints)
+        jobs.record(cluster, self.jobs)
         self._write([home.arrived(request.to) for home in self.group])
 
     def _writer(self) -> Writer:

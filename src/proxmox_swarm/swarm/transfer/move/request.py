@@ -40,6 +40,8 @@ class Request:
     remove_source: bool = False
     #: The specs in the project's Compose files by service name. `up` may not have applied them yet.
     declared: Mapping[str, ServiceSpec] = field(default_factory=dict)
+    #: The services that each declared service waits for in a deployment.
+    after: Mapping[str, Sequence[str]] = field(default_factory=dict)
     #: The target's labels in the settings. A label that `up` will remove has the value "".
     declared_labels: Mapping[str, str] = field(default_factory=dict)
 
