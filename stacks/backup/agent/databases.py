@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import os
 import stat
@@ -130,7 +131,7 @@ class Watch:
 def check(copy: Path) -> None:
     """Print a JSON object for each database in a scratch copy, which SQLite may change. This process stays in that copy."""
     try:
-        import sqlite3
+        sqlite3 = importlib.import_module("sqlite3")
     except ImportError:
         sqlite3 = None
     # A service wrote these files, and a journal can name any other file, which SQLite would delete.

@@ -128,7 +128,7 @@ def find(remembered: Iterable[str]) -> Found:
         found.setdefault(source.key, source).aliases |= {name} & volumes.keys()
         return found[source.key]
 
-    own, own_stack, services = set(), None, set()
+    own, own_stack, services = set[str](), None, set[str]()
     for container in _inspect("container", "--all", f"--filter=label={SERVICE}"):
         labels = container["Config"]["Labels"]
         services.add(labels[SERVICE])
