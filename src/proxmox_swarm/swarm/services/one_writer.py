@@ -80,6 +80,10 @@ class Writer:
             spec = spec or live.spec.released()
             if first := None if spec.is_held else self._obstacle(live, spec):
                 return first
+            if jobs := set() if rollback or spec.is_held else self._client_jobs(live, spec):
+                return partial(
+                    self.wait_for_jobs, lambda task: task.service_id in jobs, f"restarting service {live.name}"
+                )
             is_unmarked = rollback and not live.spec.is_held_for_rollback
             if is_unmarked or self.must_hold(live, spec):
                 return partial(self.hold, live.id, rollback=rollback)
@@ -243,6 +247,18 @@ class Writer:
         if live.spec.is_held and self._of_service(live):
             return partial(self._wait_for_tasks, live)
         return partial(self.wait_for_data, spec) if self._on_data_of(spec) else None
+
+    def _client_jobs(self, live: Service, spec: ServiceSpec) -> set[str]:
+        """Return the IDs of the running jobs that the write could cut off from their database."""
+        if not (live.spec.stack and live.spec.networks and shared_data.written(live.spec.template)):
+            return set()
+        clients = {one.id for one in self.engine.services() if running_jobs.may_use(one.spec, live.spec)}
+        if not clients or self._keeps_tasks(live.spec, spec):
+            return set()
+        snapshot = Snapshot.read(self.engine)
+        # A job cannot use a database that is down, and may be waiting for this write.
+        is_in_use = snapshot.serving(live) and running_jobs.find(snapshot, lambda task: task.service_id in clients)
+        return clients if is_in_use else set()
 
     def _release_if_stopped(self, service_id: str) -> None:
         def attempt() -> None:

@@ -42,6 +42,12 @@ def runs_to_completion(spec: ServiceSpec) -> bool:
     return spec.is_job or (spec.labels.get(LIFETIME) == ONE_SHOT and ONE_OFF not in spec.labels)
 
 
+def may_use(job: ServiceSpec, server: ServiceSpec) -> bool:
+    """Return whether the first service is a job that can connect to a server of its own Docker stack."""
+    is_client = runs_to_completion(job) and not runs_to_completion(server)
+    return is_client and job.stack == server.stack and not {*job.networks}.isdisjoint(server.networks)
+
+
 def find(snapshot: Snapshot, concerns: Callable[[Task], bool]) -> list[RunningJob]:
     """Return the jobs with a started task that ``concerns`` selects. A task on a node that is down does not count."""
     names = {service.id: service.name for service in snapshot.services if runs_to_completion(service.spec)}

@@ -10,13 +10,15 @@ from proxmox_swarm.providers.workloads.service import ServiceProvider
 from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
-from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.service_view import STACK, Service
 from proxmox_swarm.swarm.membership import maintenance, manual_drain
+from proxmox_swarm.swarm.objects import network_spec
 from proxmox_swarm.swarm.services import deploy, handover, image_update, restart, undo
 from proxmox_swarm.swarm.services.images import ResolvedImage
 from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout import rollback, stuck_update
 from proxmox_swarm.swarm.services.rollout.failure import ServiceNotConverged
+from proxmox_swarm.swarm.services.running_jobs import JobIsRunning
 from tests import golden
 from tests.unit.swarm.fake.slow_stops import image_of
 from tests.unit.swarm.services.test_deploy import ON_D, Deployer, declared, writes
@@ -395,3 +397,41 @@ def test_a_declared_one_shot_counts_as_a_job(world, run):
     with pytest.raises(SwarmError):
         run({**one_shot, "image": "job:2"})
     assert running(world) == ["job:1"]
+
+
+@pytest.fixture
+def database(world, run):
+    """Returns the fields of lemp_db, which runs beside a job whose deployment was killed."""
+    for name in ("back", "front"):
+        run.engine.make("networks", network_spec.request_body(name, network_spec.network_fields({})))
+
+    def fields(image, **more):
+        return db(image, grace=10, **{"Name": "lemp_db", "stack": "lemp", "Networks": [{"Target": "back"}], **more})
+
+    def start(stack="lemp", network="back", **more):
+        run(fields("db:1", **more))
+        kill_after(world, 5, lambda: run(job("job:1", stack=stack, Networks=[{"Target": network}])))
+        return fields
+
+    return start
+
+
+def test_a_database_is_not_restarted_under_a_running_migration(world, run, database):
+    fields = database()
+    for command in (lambda: run(fields("db:2")), lambda: restart.restart(run.handle, "lemp_db", timeout=60)):
+        with pytest.raises(JobIsRunning, match="lemp_web"):
+            command()
+    assert run({**fields("db:1"), "labels": {STACK: "lemp", "restarts": "nothing"}}).healthy
+    assert running(world) == ["db:1", "job:1"]
+    (task,) = (task for task in world.containers.values() if image_of(task) == "job:1")
+    world.events.append((end := world.now + 60, lambda: task.update(Status={"State": "complete"})))
+    assert run(fields("db:2")).healthy and world.now > end
+
+
+@pytest.mark.parametrize("differs", [{"stack": "shop"}, {"network": "front"}, {"source": ""}])
+def test_a_job_holds_up_only_the_data_that_it_can_reach_in_its_own_stack(run, database, differs):
+    assert run(database(**differs)("db:2", source=differs.get("source"))).healthy
+
+
+def test_a_job_that_waits_for_a_stopped_database_does_not_hold_up_its_start(run, database):
+    assert run(database(mode={"Replicated": {"Replicas": 0}})("db:2")).healthy
