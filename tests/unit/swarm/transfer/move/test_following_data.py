@@ -22,3 +22,10 @@ def test_replace_keeps_the_targets_copy_of_other_data(shop):
 def test_remove_source_keeps_the_original_of_other_data(shop):
     shop.move(remove_source=True)
     assert list(shop.world["a"].volumes) == ["logs"]
+
+
+@pytest.mark.parametrize("option", ["replace", "remove_source"])
+def test_a_folder_of_the_node_is_never_deleted(option):
+    shop = Shop()
+    shop.add("web", "/srv/files")
+    assert "--replace" in shop.refused("/srv/files", **{option: True})
