@@ -20,7 +20,7 @@ CASES = {
     "the same nodes": (on("ab"), on("ab"), {"full": "a"}, []),
     "another node": (on("a"), on("b"), {"full": "a"}, [LEFT, LOST]),
     "another node for a cache": (on("a", CACHE), on("b", CACHE), {"full": "a"}, [LEFT, NEW]),
-    "a node with an outdated copy": (on("a"), on("b"), {"full": "ab"}, [("DATA", "left")]),
+    "only an outdated copy": (on("a"), on("b"), {"full": "ab"}, [("DATA", "left")]),
     "an outdated copy of a cache": (on("a", CACHE), on("b", CACHE), {"full": "ab"}, [LEFT]),
     "the copy that is not in use": (on("ab"), on("b"), {"full": "ab", "running": {"db": "a"}}, [("DATA", "left")]),
     "the copy that is in use": (on("ab"), on("b"), {"full": "ab", "running": {"db": "b"}}, []),

@@ -169,7 +169,7 @@ def test_restart_follows_the_stack_order_and_skips_jobs(stack: FakeStack, monkey
     }
     done: list[str] = []
 
-    def restart(handle: Any, name: str, *, timeout: float) -> ServiceStatus:
+    def restart(handle: Any, name: str, *, timeout: float, report: object) -> ServiceStatus:
         assert timeout == 600
         done.append(name)
         return ServiceStatus(name, name, "replicated", running=1, wanted=1, completed=0, healthy=True, reason="")

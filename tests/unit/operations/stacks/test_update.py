@@ -84,7 +84,7 @@ class Swarm:
         return ResolvedImage(f"{image}@sha256:{TAGS[image]}", [])
 
     def _roll_out(
-        self, _swarm: object, name: str, found: ResolvedImage, *, timeout: float, auth: str, roll_back: bool
+        self, _swarm: object, name: str, found: ResolvedImage, *, timeout: float, auth: str, roll_back: bool, **_: Any
     ) -> Any:
         assert timeout == 600 and roll_back
         self.done.append((name, found.image, auth))
