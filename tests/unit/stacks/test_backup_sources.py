@@ -1,5 +1,6 @@
 """Which data the backup agent saves: what the model calls lasting and node-local, as far as the variables select it."""
 
+import threading
 import time
 from pathlib import Path
 
@@ -244,3 +245,31 @@ def test_the_plan_and_the_agent_read_a_list_alike(agent, monkeypatch, value):
     assert planned.entries(existing) == [
         entry for entry in agent.variables.entries("BACKUP_VOLUMES", existing) if entry not in existing
     ]
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_only_unused_data_is_judged_by_its_times(node, is_running):
+    """A program that maps a file into memory writes to it without changing them."""
+    node.volume("shop_data")
+    node.run("shop_data")
+    threading.Event().wait(1.1)  # A snapshot's time has whole seconds. The fake node has replaced time.sleep.
+    node.back_up()
+    node.containers[0]["State"]["Running"] = is_running
+    node.back_up()
+    assert len(node.backups) == 1 + is_running
+
+
+@pytest.mark.parametrize("cause", ["its dump fails", "it is excluded"])
+def test_no_backup_expires_while_the_data_gets_no_new_ones(node, cause):
+    for name in ("shop_db", "shop_files"):
+        node.volume(name)
+    node.run("shop_files")
+    node.run("shop_db", name="shop_db", labels={"proxmox-swarm.backup.dump": "cat"})
+    node.back_up()
+    node.back_up()
+    if cause == "its dump fails":
+        node.dump = None
+    else:
+        node.set("BACKUP_EXCLUDE", "shop_db")
+    node.agent.main.main()
+    assert sorted(one["key"] for one in node.backups) == ["shop_db", "shop_db", "shop_files"]

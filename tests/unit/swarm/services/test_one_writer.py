@@ -285,6 +285,20 @@ def test_a_drain_starts_no_task_on_shared_data_and_keeps_the_previous_version(wo
     assert (roll_back(run), running(world)) == ([True], ["db:0"] * SHAPES[shape][2])
 
 
+def test_an_interrupted_drain_does_not_release_a_service_that_is_still_stopping(world, run):
+    run(db("db:1", source="/mnt/db"))
+    node = run.swarm.nodes[next(iter(world.containers.values()))["NodeID"]]
+
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        Writer(run.engine, run.handle.deadline(60), interrupt).drain(node.id, lambda: None)
+    world.pass_time(200)
+    assert running(world) == []
+    assert run(run.fields).healthy and running(world) == ["db:1"]
+
+
 @pytest.mark.parametrize("command", ["undrain", "interrupted maintenance"])
 def test_a_node_gets_no_task_until_the_drained_one_has_exited(world, run, command):
     run(db("db:1"))
