@@ -46,7 +46,7 @@ def announce_writers(olds: Props, news: Props) -> None:
 def remarks(old: ServiceSpec | None, new: ServiceSpec, *, may_move: bool) -> Iterator[tuple[Topic, str]]:
     """Yield the sentences for the plan. Sources may be secret, so they name the targets of mounts."""
     from proxmox_swarm.swarm.data import shared_data
-    from proxmox_swarm.swarm.services.one_writer import PATIENCE
+    from proxmox_swarm.swarm.services.one_writer import ROLLING_STOP_LIMIT
 
     if new.is_job or not new.replicas:
         return
@@ -54,8 +54,8 @@ def remarks(old: ServiceSpec | None, new: ServiceSpec, *, may_move: bool) -> Ite
         if shared_data.rolls(new, sys.maxsize if new.is_global else old.replicas):
             yield (
                 Topic.REMARK,
-                f"if a container needs more than {PATIENCE:.0f} s to stop, all tasks stop before the next one starts. "
-                "If this command is interrupted, Swarm starts a second writer after a minute instead",
+                f"if a container needs more than {ROLLING_STOP_LIMIT:.0f} s to stop, all tasks stop before the next "
+                "one starts. If this command is interrupted, Swarm starts a second writer after a minute instead",
             )
         else:
             grace = old.template.stop_grace_period

@@ -55,7 +55,7 @@ def write(
     again even if the service already has that tag. With ``repair``, it is resolved again only if its digest has never run.
     It is never resolved again after a rollback. A recreated service gets the digest that it last ran, also under its
     ``former_names``. The volumes on ``hosts`` are checked against their declaration, and node-local data gets a home,
-    if possible the ``proposed`` one. A job that runs ``once`` gets no second attempt. ``report`` is told of
+    if possible the ``proposed`` one. A job that runs ``once`` gets no second attempt. ``report`` gets a line for
     each wait for a running job or a slow stop, whose time is added to the deadline.
 
     Raises ImageUnavailable before an existing service is changed; SwarmError if the engine rejects the spec; NoManager,

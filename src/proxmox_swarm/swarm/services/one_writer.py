@@ -36,7 +36,7 @@ POLL = 0.5
 #: Seconds to wait for a container to exit, in addition to its stop_grace_period.
 STOP_TIMEOUT = 60.0
 #: Seconds that a container of a rolling update gets to exit. The rest of the engine's minute is for holding the service.
-PATIENCE = 45.0
+ROLLING_STOP_LIMIT = 45.0
 
 Report = Callable[[str], None]
 #: Returns the spec to write, or None if the service has it already. It is called again after each wait and each retry.
@@ -122,7 +122,7 @@ class Writer:
         before = [self._seen[task.id] for task in stopping if task.id in self._seen]
         self._seen |= {task.id: (self._seen.get(task.id, (now, now))[0], now) for task in stopping}
         self._extend(max((now - last for _, last in before), default=0.0))
-        if is_late := any(now - first >= PATIENCE for first, _ in before):
+        if is_late := any(now - first >= ROLLING_STOP_LIMIT for first, _ in before):
             self.report(f"stopping all tasks of {live.name}, because Swarm would start one beside a slow container")
             self.start_again(live.id)
         return is_late
