@@ -18,11 +18,11 @@ from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.swarm.engine.leads import leads_from
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.ports import GOSSIP, PortSpec
+from proxmox_swarm.swarm.status.report import MAX_CLOCK_SKEW
 
 CONNECT_TIMEOUT = 10.0
 PROBE_TIMEOUT = 3.0
 TIMEOUT = 90.0
-MAX_CLOCK_SKEW = 60
 
 
 class Probe(NamedTuple):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import cluster_time, hints
 from proxmox_swarm.common.errors import HostKeyMismatch, Unreachable
 from proxmox_swarm.host.facts import HostFacts
 from proxmox_swarm.host.locate import locate
@@ -148,6 +148,7 @@ def look(
         view.ca_rotation if view else None,
         uneven=view.uneven if view else (),
         why=_first_line(lists) if isinstance(lists, OperationError) else "",
+        clock_ahead=cluster_time.workstation_ahead(),
         other_managers=() if view else _other_managers(declared, answers),
     )
     if view is not None:

@@ -27,6 +27,8 @@ LOW_SPACE_BYTES = 5 * GIB
 #: A node renews its certificate at a random time between 50 and 80 % of its lifetime, and retries until it succeeds
 #: (swarmkit ca/config.go, ca/renewer.go). If less than this fraction of the lifetime remains, renewal is failing.
 OVERDUE_FRACTION = 0.15
+#: The seconds by which two clocks may differ without a remark.
+MAX_CLOCK_SKEW = 60
 
 Verdict = Literal["whole", "degraded", "no-quorum", "unknown"]
 #: The kinds of problem, the most urgent first: no leader; an unreachable machine; an unresponsive engine; a locked
@@ -198,6 +200,8 @@ class Status:
     probe_notes: tuple[str, ...] = ()
     #: The services with a task that lacks its secrets or configs.
     lacking_files: tuple[str, ...] = ()
+    #: The seconds by which the workstation's clock is ahead of the swarm's.
+    clock_ahead: float = 0.0
 
     def on_node(self, stack: str, name: str, command: str) -> str:
         """Return the ``connect`` command that runs a command on a node, with sudo where its user needs that."""
@@ -305,6 +309,12 @@ class Status:
         found += [f"stack {name} is down until the next `up`" for name in self.down]
         found += [f"{service.name}: {service.note}" for service in self.services or () if service.note]
         found += self.probe_notes
+        if abs(self.clock_ahead) > MAX_CLOCK_SKEW:
+            found.append(
+                f"this machine's clock is {format_duration(abs(self.clock_ahead))} "
+                f"{'ahead of' if self.clock_ahead > 0 else 'behind'} the swarm's, so ages use the swarm's clock. "
+                "Check the time on this machine and on the managers"
+            )
         if self.enrolled:
             found.append(f"enrolled, and not managed by `up` until you run `enroll adopt`: {', '.join(self.enrolled)}")
         if self.ca_rotation:

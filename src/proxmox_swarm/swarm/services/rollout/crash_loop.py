@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import itertools
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.common.plural import format_duration
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.snapshot import Snapshot
@@ -26,7 +26,9 @@ def with_crash_loops(
     found = []
     for status in statuses:
         service = snapshot.service(status.service_id) if status.healthy and not status.is_job else None
-        reason = _reason(service, snapshot.tasks_of(service), time.time() if now is None else now) if service else ""
+        reason = (
+            _reason(service, snapshot.tasks_of(service), cluster_time.now() if now is None else now) if service else ""
+        )
         logs = Remedy(f"logs --tail 50 {status.name}", "shows why it fails")
         found.append(replace(status, healthy=False, reason=reason, remedy=logs) if reason else status)
     return found

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import math
 import re
-import time
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.common.redact import redact
 from proxmox_swarm.common.text import printable
@@ -103,7 +103,7 @@ def compute_statuses(
     services: Sequence[Service], tasks: Sequence[Task], all_nodes: Sequence[Node], now: float | None = None
 ) -> tuple[ServiceStatus, ...]:
     """Return the status of each service, sorted by name, given all tasks and nodes. ``now`` is a Unix timestamp."""
-    now = time.time() if now is None else now
+    now = cluster_time.now() if now is None else now
     by_id = {node.id: node for node in all_nodes}
     by_service = group_tasks(tasks, lambda task: task.service_id)
     found = [_judge(service, by_service.get(service.id, []), by_id, now) for service in services]
