@@ -74,6 +74,18 @@ def map_with_timeout(function: Callable[[T], R], items: Sequence[T], seconds: fl
     return found
 
 
+def together(first: Callable[[], T], second: Callable[[], R]) -> tuple[T, R]:
+    """Return the results of two independent requests after one round trip. The first one's exception takes precedence."""
+    results: queue.SimpleQueue[Future[R]] = queue.SimpleQueue()
+    threading.Thread(target=lambda: results.put(_outcome(lambda call: call(), second)), daemon=True).start()
+    try:
+        found = first()
+    except Exception:
+        results.get()  # A retry must not overlap the second request.
+        raise
+    return found, results.get().result()
+
+
 def map_parallel(function: Callable[[T], R], items: Sequence[T]) -> list[R]:
     """Return ``function(item)`` for each item, in order, running the calls in parallel."""
     found = {id(item): result for item, result in map_as_completed(function, items)}
