@@ -18,7 +18,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope, Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 
 
@@ -56,10 +56,17 @@ class Survey:
     _answers: dict[str, dict[Mount, Location]] = field(default_factory=dict)
 
     @staticmethod
-    def read(engine: EngineApi, hosts: Sequence[Target], access: Access, deadline: Deadline) -> Survey:
+    def read(
+        engine: EngineApi, hosts: Sequence[Target], access: Access, deadline: Deadline, scope: Scope = EVERYTHING
+    ) -> Survey:
         """Read the swarm from a manager. Nodes are asked later, and only if needed. Raises SwarmError."""
-        snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
+        snapshot = retry_until(lambda: Snapshot.read(engine, scope), deadline)
         return Survey.of(snapshot, records.read(engine, deadline), hosts, access)
+
+    @staticmethod
+    def of_tasks(engine: EngineApi, name: str, hosts: Sequence[Target], access: Access, deadline: Deadline) -> Survey:
+        """Read only where one service's tasks are, without homes and other users of its data. Raises SwarmError."""
+        return Survey.of(retry_until(lambda: Snapshot.read(engine, Scope.named(name)), deadline), (), hosts, access)
 
     @staticmethod
     def of(snapshot: Snapshot, homes: Sequence[Home], hosts: Sequence[Target], access: Access) -> Survey:

@@ -14,7 +14,7 @@ from proxmox_swarm.swarm.data.mounts import Mount, Place
 from proxmox_swarm.swarm.data.volumes import RESPONSE_TIMEOUT
 from proxmox_swarm.swarm.engine.access import SSH, Access
 from proxmox_swarm.swarm.engine.object_views import Volume
-from proxmox_swarm.swarm.engine.parallel import map_with_timeout
+from proxmox_swarm.swarm.engine.parallel import map_with_timeout, together
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 
 T = TypeVar("T")
@@ -68,8 +68,8 @@ def in_use(node: Target, specs: Iterable[ServiceSpec] = (), *, access: Access = 
     ``specs`` are the services' specs; see :func:`mounts.of_container`. Raises HostError, EngineError.
     """
     engine, by_name = access.engine(node), {spec.name: spec for spec in specs}
-    listed, found = engine.volumes(), []
-    for container in engine.running_containers():
+    (listed, containers), found = together(engine.volumes, engine.running_containers), []
+    for container in containers:
         service, name = container.service, container.name
         found += [
             (service, name, mount)

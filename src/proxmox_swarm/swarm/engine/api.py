@@ -66,10 +66,16 @@ class EngineApi(Protocol):
         """Remove a node from the swarm (``DELETE /nodes/{id}``)."""
 
     def tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:
-        """Return the tasks that match the filters, or all tasks if there are no filters (``GET /tasks``)."""
+        """Return the tasks that match the filters, or all tasks if there are no filters (``GET /tasks``).
 
-    def services(self) -> list[Service]:
-        """Return all services (``GET /services``)."""
+        The status is 404 if any ``service`` or ``node`` in the filters does not exist (moby daemon/cluster/tasks.go).
+        """
+
+    def services(self, filters: Mapping[str, list[str]] | None = None) -> list[Service]:
+        """Return the services that match the filters, or all services (``GET /services``).
+
+        ``id`` and ``name`` match prefixes, and an empty list matches everything (swarmkit controlapi, ListServices).
+        """
 
     def service(self, service_id: str) -> Service:
         """Return one service (``GET /services/{id or name}``)."""

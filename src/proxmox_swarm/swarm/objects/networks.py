@@ -112,10 +112,10 @@ def _remove(engine: EngineApi, network: Network, hosts: Sequence[Target], access
     deadline = Deadline.after(TASK_EXIT_TIMEOUT, access.clock)
     removed = False
     while any(one.id == network_id for one in _swarm_networks(engine)) and not (removed and deadline.over):
-        if users := network_users.services_on(engine, network):
-            raise _in_use_error(engine, name, f"{form(users, 'service')} {', '.join(users)}")
-        busy_nodes = _nodes_with_tasks(engine, network_id)
-        if not removed and (not busy_nodes or deadline.over):
+        if not removed:
+            if users := network_users.services_on(engine, network):
+                raise _in_use_error(engine, name, f"{form(users, 'service')} {', '.join(users)}")
+            busy_nodes = _await_tasks(engine, network_id, deadline)
             try:
                 none_if_missing(lambda: engine.remove("networks", network_id))
                 removed = True
@@ -136,14 +136,16 @@ def _in_use_error(engine: EngineApi, name: str, user: str) -> SwarmError:
     return network_users.NetworkInUse(name, [user], target=engine.where)
 
 
-def _nodes_with_tasks(engine: EngineApi, network_id: str) -> list[str]:
-    """Return the host names of nodes that still have a task on the network. Nodes that are down are ignored."""
-    up = {node.id: node.hostname for node in engine.nodes() if not node.is_down}
-    return [
-        up[task.node_id]
-        for task in engine.tasks({})
-        if task.node_id in up and task.is_on_node and network_id in task.network_ids
-    ]
+def _await_tasks(engine: EngineApi, network_id: str, deadline: Deadline) -> list[str]:
+    """Wait for the tasks on a network to exit. Return the host names of the nodes that still have one, unless down."""
+    filters: dict[str, list[str]] = {}
+    while True:
+        up = {node.id: node.hostname for node in engine.nodes() if not node.is_down}
+        tasks = [t for t in engine.tasks(filters) if t.node_id in up and t.is_on_node and network_id in t.network_ids]
+        if not tasks or deadline.over:
+            return [up[task.node_id] for task in tasks]
+        filters = {"id": [task.id for task in tasks]}
+        deadline.clock.sleep(0.2)
 
 
 def _require_encryption(engine: EngineApi, name: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.api import EngineApi
@@ -12,6 +13,16 @@ from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 
 #: The start of the records' names. The settings cannot declare such labels.
 PREFIX = "proxmox-swarm."
+
+
+@dataclass(eq=False)
+class _Write:
+    changes: Mapping[str, str | None]
+    is_done: bool = False
+
+
+#: The writes that wait for the lock, by the lock's name.
+_waiting: dict[str, list[_Write]] = {}
 
 
 def records(swarm: SwarmInfo, prefix: str = PREFIX) -> dict[str, str]:
@@ -25,15 +36,27 @@ def declared(swarm: SwarmInfo) -> dict[str, str]:
 
 
 def write(engine: EngineApi, changes: Mapping[str, str | None], deadline: Deadline) -> None:
-    """Set these labels in one step. None removes a label. Raises EngineError, NoManager."""
+    """Set these labels in one step. None removes a label. Raises EngineError, NoManager.
+
+    Each step downloads and uploads all labels, so it includes the changes of the other threads that are waiting.
+    """
+    name, own = f"labels through {engine.where}", _Write(changes)
+    waiting = _waiting.setdefault(name, [])
 
     def attempt() -> None:
-        swarm = engine.swarm_inspect()
+        swarm, batch = engine.swarm_inspect(), [one for one in list(waiting) if not one.is_done]
         current = swarm.labels
-        wanted = {key: value for key, value in {**current, **changes}.items() if value is not None}
-        if wanted != current:
+        changed = {**current, **{key: value for one in batch for key, value in one.changes.items()}}
+        if (wanted := {key: value for key, value in changed.items() if value is not None}) != current:
             engine.swarm_update(swarm.version, swarm.with_labels(wanted).raw_spec)
+        for one in batch:
+            one.is_done = True
 
-    # Many services are deployed at once, and their version conflicts would use up the retries.
-    with cluster_lock(f"labels through {engine.where}", "updating the swarm's labels", deadline.clock):
-        retry_until(attempt, deadline)
+    waiting.append(own)
+    try:
+        # Many services are deployed at once, and their version conflicts would use up the retries.
+        with cluster_lock(name, "updating the swarm's labels", deadline.clock):
+            if not own.is_done:
+                retry_until(attempt, deadline)
+    finally:
+        waiting.remove(own)

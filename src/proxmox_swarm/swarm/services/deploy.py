@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
 from collections.abc import Sequence
 
@@ -17,6 +18,7 @@ from proxmox_swarm.swarm.engine.access import Access
 from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
+from proxmox_swarm.swarm.engine.parallel import together
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
 from proxmox_swarm.swarm.objects.labels import BY_HAND, ONE_OFF, has_external_replicas, without_temporary
@@ -61,15 +63,20 @@ def write(
     Raises ImageUnavailable before an existing service is changed; SwarmError if the engine rejects the spec; NoManager,
     EngineError.
     """
-    engine = swarm.manager(deadline).engine
+    engine = swarm.for_refresh().manager(deadline).engine  # The diff, or another service, has just found one.
     spec = ServiceSpec(spec_of(fields))
     name, spec = spec.name, spec.without_restarts() if once else spec
-    live = retry_until(lambda: _find(engine, name), deadline)
+    live, records = together(
+        lambda: retry_until(lambda: _find(engine, name), deadline), lambda: digests.read(engine, deadline)
+    )
     _check_volumes(engine, spec, hosts, deadline, swarm.access)
     registry_error = ""
-    if live is not None and not repair and images.has_image(live.spec, spec):
+    keeps_tag = live is not None and not repair and images.has_image(live.spec, spec)
+    if live is not None and keeps_tag and not digests.is_remembered(records, live.spec):
         digests.remember_if_ran(engine, live, deadline)
-    if kept := _kept_image(engine, live, spec, deadline, former_names, renew=renew, repair=repair):
+        records = digests.read(engine, deadline)
+    remembered = digests.recall(records, spec, former_names if live is None else ())
+    if kept := _kept_image(engine, live, spec, deadline, remembered, renew=renew, repair=repair):
         spec = kept.applied_to(spec)
     else:
         by_digest = "@" in spec.image
@@ -83,14 +90,17 @@ def write(
         if live is not None:
             retry_until(lambda: image_check.require_architecture(engine, spec), deadline)
     spec = retry_until(lambda: next_spec.resolve_references(engine, spec), deadline)
-    spec = homes.with_constraints(spec, homing.settle(swarm, engine, spec, hosts, proposed, deadline))
+    has_home = live is not None and homes.is_constrained(live.spec)
+    spec = homes.with_constraints(
+        spec, homing.settle(swarm, engine, spec, hosts, proposed, deadline, has_home=has_home)
+    )
     tasks = retry_until(lambda: engine.tasks({"service": [live.id]}), deadline) if live is not None else []
     writer = Writer(engine, deadline, report)
     scaled = has_external_replicas(fields)
     try:
         if live is not None and _enforce_max_replicas_per_node(writer, live, spec) and scaled:
             spec, scaled = spec.with_replicas(live.spec.replicas), False
-        service = _write(writer, spec, auth, scaled=scaled)
+        service = _write(writer, live, spec, auth, scaled=scaled)
     except EngineError as error:
         raise SwarmError(
             f"deploying service {name}",
@@ -102,6 +112,7 @@ def write(
     convergence = Convergence(
         engine, swarm.id, service, tasks, writer.deadline, accept, registry_error, is_rollback_enabled(fields)
     )
+    convergence.is_remembered = digests.is_remembered(records, service.spec)
     return differences(fields, live_fields(service.spec)), convergence
 
 
@@ -111,7 +122,7 @@ def remove(swarm: Swarm, name: str, timeout: float = MANAGER_TIMEOUT, report: Re
     Raises JobIsRunning, NoManager, EngineError.
     """
     deadline = swarm.deadline(MANAGER_TIMEOUT)
-    engine = swarm.manager(deadline).engine
+    engine = swarm.for_refresh().manager(deadline).engine
     if (live := retry_until(lambda: _find(engine, name), deadline)) is None:
         return
     if ONE_OFF not in live.spec.labels:
@@ -144,7 +155,10 @@ def next_image(
     """
     spec = ServiceSpec(spec_of(fields))
     live = retry_until(lambda: _find(engine, spec.name), deadline)
-    if live is None or _kept_image(engine, live, spec, deadline, (), renew=False, repair=repair):
+    if live is None:
+        return None
+    remembered = digests.recall(digests.read(engine, deadline), spec)
+    if _kept_image(engine, live, spec, deadline, remembered, renew=False, repair=repair):
         return None
     current, resolved = live.spec.image, images.resolve(engine, spec.image, auth).image
     return None if current == resolved else (current, resolved)
@@ -172,13 +186,12 @@ def _kept_image(
     live: Service | None,
     spec: ServiceSpec,
     deadline: Deadline,
-    former: Sequence[str],
+    remembered: ResolvedImage | None,
     *,
     renew: bool,
     repair: bool,
 ) -> ResolvedImage | None:
     """Return the live or remembered image that the service keeps, or None if its tag must be resolved."""
-    remembered = digests.recall(engine, spec, deadline, former if live is None else ())
     if live is None:
         return remembered
     running = ResolvedImage.of(live.spec)
@@ -216,12 +229,13 @@ def _never_runs(engine: EngineApi, live: Service) -> bool:
     return "running" not in states and not states.isdisjoint(("failed", "rejected"))
 
 
-def _write(writer: Writer, spec: ServiceSpec, auth: str, *, scaled: bool) -> Service:
+def _write(writer: Writer, found: Service | None, spec: ServiceSpec, auth: str, *, scaled: bool) -> Service:
     """Create the service or replace its spec, and return the resulting service.
 
-    With ``scaled``, the service is scaled externally and keeps its current number of replicas.
+    ``found`` is the service as it was read earlier, which the writer reads again before it writes. With ``scaled``, the
+    service is scaled externally and keeps its current number of replicas.
     """
-    engine = writer.engine
+    engine, attempts = writer.engine, itertools.count()
 
     def declared(live: Service) -> ServiceSpec | None:
         replicas = without_temporary(live.spec).replicas
@@ -232,9 +246,10 @@ def _write(writer: Writer, spec: ServiceSpec, auth: str, *, scaled: bool) -> Ser
 
     def create() -> Service:
         # A request that timed out may have created it.
-        return _find(engine, spec.name) or engine.service(engine.make("services", spec.raw, auth=auth))
+        created = _find(engine, spec.name) if next(attempts) else None
+        return created or engine.service(engine.make("services", spec.raw, auth=auth))
 
-    live = retry_until(lambda: _find(engine, spec.name), writer.deadline)
+    live = found or retry_until(lambda: _find(engine, spec.name), writer.deadline)
     if live is not None and live.spec.mode != spec.mode:  # the engine cannot change a service's mode
         writer.remove(live)
     elif live is not None:

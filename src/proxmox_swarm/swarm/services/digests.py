@@ -6,7 +6,7 @@ Pulumi's state cannot do this: it forgets a service that is replaced, taken down
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.swarm.engine.api import EngineApi, Json
@@ -17,12 +17,19 @@ from proxmox_swarm.swarm.services import images
 from proxmox_swarm.swarm.services.images import ResolvedImage
 
 PREFIX = f"{swarm_labels.PREFIX}image."
+#: The records by label.
+Records = Mapping[str, Json]
 
 
 def remember(engine: EngineApi, spec: ServiceSpec, deadline: Deadline) -> None:
     """Record the image of a live service that has run. Raises EngineError, NoManager."""
-    record = {"image": spec.image, "platforms": ResolvedImage.of(spec).platforms, "stack": spec.stack}
-    swarm_labels.write(engine, {PREFIX + spec.name: json.dumps(record) if "@" in spec.image else None}, deadline)
+    record = _record(spec)
+    swarm_labels.write(engine, {PREFIX + spec.name: json.dumps(record) if record else None}, deadline)
+
+
+def is_remembered(records: Records, spec: ServiceSpec) -> bool:
+    """Return whether :func:`remember` would change nothing."""
+    return records.get(PREFIX + spec.name) == _record(spec)
 
 
 def remember_if_ran(engine: EngineApi, live: Service, deadline: Deadline) -> None:
@@ -33,11 +40,8 @@ def remember_if_ran(engine: EngineApi, live: Service, deadline: Deadline) -> Non
         remember(engine, live.spec, deadline)
 
 
-def recall(
-    engine: EngineApi, spec: ServiceSpec, deadline: Deadline, former_names: Iterable[str] = ()
-) -> ResolvedImage | None:
-    """Return the image that the service last ran for its declared tag, or None. Raises SwarmError."""
-    records = _read(engine, deadline)
+def recall(records: Records, spec: ServiceSpec, former_names: Iterable[str] = ()) -> ResolvedImage | None:
+    """Return the image that the service last ran for its declared tag, or None."""
     for record in filter(None, (records.get(PREFIX + name) for name in (*former_names, spec.name))):
         if images.is_same_tag(spec.image, record["image"]):
             return ResolvedImage(record["image"], record["platforms"])
@@ -47,10 +51,16 @@ def recall(
 def forget(engine: EngineApi, stack: str, deadline: Deadline) -> None:
     """Delete the records of a Docker stack that is removed permanently. Raises EngineError, NoManager."""
     swarm_labels.write(
-        engine, {key: None for key, one in _read(engine, deadline).items() if one["stack"] == stack}, deadline
+        engine, {key: None for key, one in read(engine, deadline).items() if one["stack"] == stack}, deadline
     )
 
 
-def _read(engine: EngineApi, deadline: Deadline) -> dict[str, Json]:
+def _record(spec: ServiceSpec) -> Json | None:
+    record = {"image": spec.image, "platforms": ResolvedImage.of(spec).platforms, "stack": spec.stack}
+    return record if "@" in spec.image else None
+
+
+def read(engine: EngineApi, deadline: Deadline) -> Records:
+    """Return the records of all services. Raises EngineError, NoManager."""
     found = swarm_labels.records(retry_until(engine.swarm_inspect, deadline), PREFIX)
     return {label: json.loads(text) for label, text in found.items()}

@@ -158,7 +158,7 @@ def _read_settled(
     """Return the service, its status and any warning, after waiting up to ``SETTLE_TIMEOUT`` for it to converge."""
     deadline = swarm.deadline(SETTLE_TIMEOUT)
     while True:
-        snapshot = watch_of(swarm.id).since(engine, swarm.clock.now() - swarm.max_age, swarm.clock)
+        snapshot = watch_of(swarm.id).around(engine, name, swarm.clock.now() - swarm.max_age, swarm.clock)
         service = snapshot.named(name)
         if service is None:
             return None, None, ""

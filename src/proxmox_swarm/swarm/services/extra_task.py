@@ -15,7 +15,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import DrainTimeout, OperationError, none_if_missing
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import Scope, Snapshot
 from proxmox_swarm.swarm.objects.labels import EXTRA_TASK, without_temporary
 from proxmox_swarm.swarm.services import interruption, previous_version
 from proxmox_swarm.swarm.services.rollout import health
@@ -75,7 +75,7 @@ def _add(engine: EngineApi, service_id: str) -> None:
 def _wait(engine: EngineApi, services: list[Service], before: Snapshot, where: object, deadline: Deadline) -> None:
     earlier = {task.id for task in before.tasks if task.has_ended}
     while True:
-        now = retry_until(partial(Snapshot.read, engine), deadline)
+        now = retry_until(partial(Snapshot.read, engine, Scope.of(*(one.id for one in services))), deadline)
         # Several extra tasks may not fit together. A service without room then waits for the node, as without one.
         statuses = {
             s.service_id: s for s in health.compute_statuses(now.services, now.tasks, now.nodes) if not s.unschedulable

@@ -16,7 +16,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import Scope, Snapshot
 from proxmox_swarm.swarm.objects import network_users, networks
 from proxmox_swarm.swarm.services import digests
 from proxmox_swarm.swarm.services.one_writer import Writer
@@ -73,7 +73,7 @@ def down_services(swarm: Swarm, names: Collection[str], *, missing: Collection[s
     Raises SwarmError.
     """
     engine = swarm.manager(swarm.deadline(REPORT_TIMEOUT)).engine
-    snapshot = Snapshot.read(engine)
+    snapshot = Snapshot.read(engine, Scope.named(*names, *missing))
     running = {task.service_id for task in snapshot.tasks if task.is_running}
     is_healthy = {one.name: one.id in running or one.spec.is_job or not one.spec.replicas for one in snapshot.services}
     return sorted({name for name in names if not is_healthy.get(name)} | ({*missing} - is_healthy.keys()))

@@ -18,6 +18,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope
 from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services.one_writer import Writer
@@ -31,16 +32,22 @@ def settle(
     hosts: Sequence[Target],
     proposed: Sequence[Home],
     deadline: Deadline,
+    *,
+    has_home: bool = False,
 ) -> list[Home]:
     """Record the homes of a declared service's data, and return them. No task that runs with its data restarts.
 
     The live service gets its constraints here, before any other change, so that a rollback of that change keeps them.
+    ``has_home`` says that it has such a constraint already, so that the other services may not have to be read.
     Raises SwarmError if the service cannot run where its data is; NoManager, EngineError.
     """
     if not needing_home(spec):
         return []
     with homes.locked(deadline):
-        survey = Survey.read(engine, hosts, swarm.access, deadline)
+        scope = Scope.named(spec.name) if has_home and not proposed else EVERYTHING
+        survey = Survey.read(engine, hosts, swarm.access, deadline, scope)
+        if scope != EVERYTHING and not _stays_home(spec, survey):
+            survey = Survey.read(engine, hosts, swarm.access, deadline)
         choice = in_live_swarm([spec], survey, proposed)
         if choice.conflicts:
             cause = "\n".join(conflict.describe() for conflict in choice.conflicts)
@@ -103,6 +110,17 @@ def other_copies(swarm: Swarm, hosts: Sequence[Target]) -> dict[Home, list[str]]
     in_use = {(home.key, home.node) for home in survey.homes}
     found = {home: [n for n in survey.copies(mount) if (home.key, n) not in in_use] for home, mount in wanted.items()}
     return {home: copies for home, copies in found.items() if copies}
+
+
+def _stays_home(spec: ServiceSpec, survey: Survey) -> bool:
+    """Return whether all data of a service has a home that holds it, on one node that it may still run on.
+
+    :class:`Choice` then keeps these homes, whichever other services use the data.
+    """
+    held = homes.holding(survey.spec_of(spec.name), survey.homes)
+    if len({home.node for home in held}) != 1 or (node := survey.nodes.get(held[0].node)) is None:
+        return False
+    return may_run(spec, node) and all(homes.find(m.key, spec.name, survey.homes) in held for m in needing_home(spec))
 
 
 def _lacks_folder(spec: ServiceSpec, node: str, survey: Survey) -> bool:

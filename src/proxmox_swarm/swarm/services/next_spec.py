@@ -71,8 +71,10 @@ def reuse_live_parts(engine: EngineApi, spec: ServiceSpec, live: ServiceSpec) ->
 
 def is_equivalent(engine: EngineApi, spec: ServiceSpec, live: ServiceSpec) -> bool:
     """Return whether two specs differ only in the engine's defaults, in ids, in restarts and in homes."""
-    current = live_fields(live)
-    return is_same(live_fields(spec), {**current, "networks": networks_by_name(engine, current.get("networks"))})
+    wanted, current = live_fields(spec), live_fields(live)
+    if not is_same({**wanted, "networks": None}, {**current, "networks": None}):  # This saves a request.
+        return False
+    return is_same(wanted, {**current, "networks": networks_by_name(engine, current.get("networks"))})
 
 
 def has_equivalent_template(engine: EngineApi, spec: ServiceSpec, live: ServiceSpec) -> bool:

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.objects.labels import AUTO_UPDATE
+from proxmox_swarm.swarm.engine.snapshot import Scope
+from proxmox_swarm.swarm.objects.labels import AUTO_UPDATE, STACK
 from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 
@@ -30,7 +31,7 @@ def services_of(swarm: Swarm, stack: str) -> list[StackService]:
     deadline = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(deadline).engine
     found = []
-    for service in retry_until(engine.services, deadline):
+    for service in retry_until(lambda: Scope.labeled(STACK, stack).services(engine), deadline):
         spec, previous = service.spec, service.previous_spec
         if spec.stack == stack:
             auto = spec.labels.get(AUTO_UPDATE) == "true"

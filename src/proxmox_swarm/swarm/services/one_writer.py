@@ -12,7 +12,7 @@ container really is slow.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -24,9 +24,10 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import EngineError, OperationError, SwarmError, none_if_missing
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import Scope, Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.template_view import TaskTemplate
+from proxmox_swarm.swarm.objects.labels import STACK
 from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services import previous_version, running_jobs, service_spec
 
@@ -41,6 +42,8 @@ ROLLING_STOP_LIMIT = 45.0
 Report = Callable[[str], None]
 #: Returns the spec to write, or None if the service has it already. It is called again after each wait and each retry.
 Change = Callable[[Service], ServiceSpec | None]
+#: Tasks that have a container, by ID, each with its node's host name and its grace period.
+_Containers = dict[str, tuple[str, float]]
 
 
 def quiet(_text: str) -> None:
@@ -81,9 +84,7 @@ class Writer:
             if first := None if spec.is_held else self._obstacle(live, spec):
                 return first
             if jobs := set() if rollback or spec.is_held else self._client_jobs(live, spec):
-                return partial(
-                    self.wait_for_jobs, lambda task: task.service_id in jobs, f"restarting service {live.name}"
-                )
+                return partial(self.wait_for_jobs, jobs, f"restarting service {live.name}")
             is_unmarked = rollback and not live.spec.is_held_for_rollback
             if is_unmarked or self.must_hold(live, spec):
                 return partial(self.hold, live.id, rollback=rollback)
@@ -167,12 +168,15 @@ class Writer:
     def wait_for_job(self, live: Service, verb: str) -> None:
         """Wait for a service's tasks to end if it is a job. Raises JobIsRunning, NoManager, EngineError."""
         if running_jobs.runs_to_completion(live.spec):
-            self.wait_for_jobs(lambda task: task.service_id == live.id, f"{verb} service {live.name}")
+            self.wait_for_jobs([live.id], f"{verb} service {live.name}")
 
-    def wait_for_jobs(self, concerns: Callable[[Task], bool], action: str) -> None:
-        """Wait for the selected tasks of jobs to end. Raises JobIsRunning, NoManager, EngineError."""
+    def wait_for_jobs(self, ids: Collection[str], action: str) -> None:
+        """Wait for the tasks of these jobs to end. Raises JobIsRunning, NoManager, EngineError."""
         with self._waiting():
-            running_jobs.wait(self.engine, concerns, action, self.deadline, self.report)
+            scope = Scope.of(*ids)
+            running_jobs.wait(
+                self.engine, lambda task: task.service_id in ids, action, self.deadline, self.report, scope
+            )
 
     def wait_for_data(self, spec: ServiceSpec) -> None:
         """Wait until no stopping container writes to the data of ``spec``. Raises SwarmError."""
@@ -185,7 +189,7 @@ class Writer:
 
     def wait_on_node(self, node_id: str) -> None:
         """Wait for the slow writers that a drain has asked to stop. The node must get no task before. Raises SwarmError."""
-        stopping = partial(self._containers, lambda task: _is_slow_on(node_id, task) and not task.is_wanted)
+        stopping = partial(self._on_node, node_id, lambda task: _is_slow_on(node_id, task) and not task.is_wanted)
         self._wait(stopping, "stopping the tasks of the node", "its data")
 
     def drain(self, node_id: str, mark: Callable[[], object]) -> None:
@@ -204,7 +208,9 @@ class Writer:
         def have_stopped() -> bool | None:
             for service in services:
                 self.watch(service)
-            return not retry_until(partial(self._containers, partial(_is_slow_on, node_id)), self.deadline) or None
+            return (
+                not retry_until(partial(self._on_node, node_id, partial(_is_slow_on, node_id)), self.deadline) or None
+            )
 
         grace = [task.template.stop_grace_period for task in snapshot.tasks if _is_slow_on(node_id, task)]
         if grace:
@@ -241,7 +247,7 @@ class Writer:
     def _obstacle(self, live: Service, spec: ServiceSpec) -> Callable[[], None] | None:
         """Return the wait that must come before any write to the service, or None."""
         if running_jobs.runs_to_completion(live.spec) and running_jobs.find(
-            Snapshot.read(self.engine), lambda task: task.service_id == live.id
+            Snapshot.read(self.engine, Scope.of(live.id)), lambda task: task.service_id == live.id
         ):
             return partial(self.wait_for_job, live, "changing")
         if live.spec.is_held and self._of_service(live):
@@ -252,10 +258,11 @@ class Writer:
         """Return the IDs of the running jobs that the write could cut off from their database."""
         if not (live.spec.stack and live.spec.networks and shared_data.written(live.spec.template)):
             return set()
-        clients = {one.id for one in self.engine.services() if running_jobs.may_use(one.spec, live.spec)}
+        stack = Scope.labeled(STACK, live.spec.stack).services(self.engine)
+        clients = {one.id for one in stack if running_jobs.may_use(one.spec, live.spec)}
         if not clients or self._keeps_tasks(live.spec, spec):
             return set()
-        snapshot = Snapshot.read(self.engine)
+        snapshot = Snapshot.read(self.engine, Scope.of(live.id, *clients))
         # A job cannot use a database that is down, and may be waiting for this write.
         is_in_use = snapshot.serving(live) and running_jobs.find(snapshot, lambda task: task.service_id in clients)
         return clients if is_in_use else set()
@@ -271,17 +278,32 @@ class Writer:
     def _wait_for_tasks(self, live: Service) -> None:
         self._wait(partial(self._of_service, live), f"stopping service {live.name}", f"the data of {live.name}")
 
-    def _of_service(self, live: Service) -> dict[str, float]:
-        return self._containers(lambda task: task.service_id == live.id)
+    def _of_service(self, live: Service) -> _Containers:
+        return self._containers(lambda task: task.service_id == live.id, self._tasks({"service": [live.id]}))
 
-    def _on_data_of(self, spec: ServiceSpec) -> dict[str, float]:
+    def _on_node(self, node_id: str, selects: Callable[[Task], bool]) -> _Containers:
+        return self._containers(selects, self._tasks({"node": [node_id]}))
+
+    def _tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:
+        """Return at least the matching tasks. The engine refuses to filter by a removed service, whose tasks live on."""
+        found = none_if_missing(partial(self.engine.tasks, filters))
+        return self.engine.tasks({}) if found is None else found
+
+    def _on_data_of(self, spec: ServiceSpec) -> _Containers:
         """Return the :meth:`_containers` that stop on a service's data, and that the engine would not wait for."""
         data, exclusive = shared_data.written(spec.template, spec.name), shared_data.exclusive(spec)
         if not data or not spec.replicas:
             return {}
+
+        def may_be_in_the_way(task: Task) -> bool:
+            is_stopping = task.desired_state in ("remove", "shutdown")
+            return is_stopping or shared_data.any_overlap(shared_data.written(task.template), data)
+
         # Tasks are read first, or those of a service that was just created would look like a removed one's.
-        tasks = self.engine.tasks({})
-        names = {service.id: service.name for service in self.engine.services()}
+        # No filter selects the tasks of a removed service, which keep their desired state for a moment.
+        tasks = [task for task in self.engine.tasks({}) if task.is_on_node and may_be_in_the_way(task)]
+        owners = Scope.of(*(task.service_id for task in tasks)).services(self.engine)
+        names = {service.id: service.name for service in owners}
 
         def is_in_the_way(task: Task) -> bool:
             if task.service_id not in names:  # swarmkit manager/orchestrator/service.go, SetServiceTasksRemove
@@ -293,28 +315,33 @@ class Writer:
 
         return self._containers(is_in_the_way, tasks)
 
-    def _containers(self, selects: Callable[[Task], bool], tasks: list[Task] | None = None) -> dict[str, float]:
-        """Return the nodes with a selected task, each with the longest grace period. Nodes that are down are ignored."""
-        listed = self.engine.tasks({}) if tasks is None else tasks
-        active = sorted(
-            (task for task in listed if task.is_on_node and selects(task)), key=lambda t: t.template.stop_grace_period
-        )
+    def _containers(self, selects: Callable[[Task], bool], tasks: list[Task]) -> _Containers:
+        """Return the selected tasks that have a container. Nodes that are down are ignored."""
+        active = [task for task in tasks if task.is_on_node and selects(task)]
         ready = {node.id: node.hostname for node in self.engine.nodes() if not node.is_down} if active else {}
-        return {ready[task.node_id]: task.template.stop_grace_period for task in active if task.node_id in ready}
+        return {t.id: (ready[t.node_id], t.template.stop_grace_period) for t in active if t.node_id in ready}
 
-    def _wait(self, containers: Callable[[], dict[str, float]], action: str, data: str) -> None:
+    def _wait(self, containers: Callable[[], _Containers], action: str, data: str) -> None:
         if not (found := retry_until(containers, self.deadline)):
             return
-        grace, clock = max(found.values()), self.deadline.clock
+
+        def remaining() -> _Containers:
+            """Poll only the known tasks, and search again when they have exited."""
+            return self._containers(lambda task: task.id in found, self.engine.tasks({"id": [*found]})) or containers()
+
+        def hosts() -> str:
+            return ", ".join(sorted({host for host, _ in found.values()}))
+
+        grace, clock = max(grace for _, grace in found.values()), self.deadline.clock
         if grace > shared_data.SHORT_GRACE:
-            self.report(f"waiting up to {grace:.0f} s for the container on {', '.join(sorted(found))} that uses {data}")
+            self.report(f"waiting up to {grace:.0f} s for the container on {hosts()} that uses {data}")
         limit = Deadline.after(max(grace + STOP_TIMEOUT, self.deadline.left), clock)
         with self._waiting():
-            while found := retry_until(containers, limit):
+            while found := retry_until(remaining, limit):
                 if limit.over:
                     raise SwarmError(
                         action,
-                        target=", ".join(sorted(found)),
+                        target=hosts(),
                         cause=f"a container that uses {data} has not exited after {limit.seconds:.0f} s",
                         hint="`docker ps` on that node shows it. After it has stopped, run this command again.",
                     )

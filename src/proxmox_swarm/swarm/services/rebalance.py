@@ -21,7 +21,7 @@ from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope, Snapshot
 from proxmox_swarm.swarm.objects import placement
 from proxmox_swarm.swarm.services import restart
 from proxmox_swarm.swarm.services.one_writer import Report, quiet
@@ -108,7 +108,7 @@ def even_out(swarm: Swarm, chosen: Plan, *, timeout: float, report: Report = qui
     try:
         restart.wait(engine, swarm.id, service, snapshot.tasks_of(service), deadline)
     except ServiceNotConverged as error:
-        raise _update_error(_read(swarm), chosen, error, deadline) from error
+        raise _update_error(_read(swarm, Scope.of(service.id)), chosen, error, deadline) from error
     finished = _read(swarm)
     service = _find(finished, chosen)
     after = _plan(finished, service)
@@ -116,10 +116,10 @@ def even_out(swarm: Swarm, chosen: Plan, *, timeout: float, report: Report = qui
     return Outcome(before.spread, after.spread, moved, after.skip_reason == EVEN)
 
 
-def _read(swarm: Swarm) -> Snapshot:
+def _read(swarm: Swarm, scope: Scope = EVERYTHING) -> Snapshot:
     deadline = swarm.deadline(MANAGER_TIMEOUT)
     engine = swarm.manager(deadline).engine
-    return retry_until(lambda: Snapshot.read(engine), deadline)
+    return retry_until(lambda: Snapshot.read(engine, scope), deadline)
 
 
 def _find(snapshot: Snapshot, chosen: Plan) -> Service:

@@ -10,6 +10,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.snapshot import Scope
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import accepted_tasks
 from proxmox_swarm.swarm.services.one_writer import Report, quiet
@@ -25,7 +26,8 @@ def restart(swarm: Swarm, name: str, *, timeout: float, report: Report = quiet) 
     """
     deadline = swarm.deadline(timeout)
     engine = swarm.manager(deadline).engine
-    service = next((one for one in retry_until(engine.services, deadline) if one.name == name), None)
+    listed = retry_until(lambda: Scope.named(name).services(engine), deadline)
+    service = next((one for one in listed if one.name == name), None)
     if service is None:
         raise SwarmError(
             f"restarting service {name}",

@@ -15,7 +15,7 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope, Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import LIFETIME, ONE_OFF, ONE_SHOT
 
@@ -68,12 +68,17 @@ def advice(jobs: Sequence[RunningJob]) -> str:
 
 
 def wait(
-    engine: EngineApi, concerns: Callable[[Task], bool], action: str, deadline: Deadline, report: Callable[[str], None]
+    engine: EngineApi,
+    concerns: Callable[[Task], bool],
+    action: str,
+    deadline: Deadline,
+    report: Callable[[str], None],
+    scope: Scope = EVERYTHING,
 ) -> None:
-    """Wait until :func:`find` finds no job. ``action`` says what has to wait. Raises JobIsRunning, NoManager."""
+    """Wait until :func:`find` finds no job in the scope. ``action`` says what has to wait. Raises JobIsRunning, NoManager."""
 
-    def running() -> list[RunningJob]:
-        return find(retry_until(lambda: Snapshot.read(engine), deadline), concerns)
+    def running(among: Scope = scope) -> list[RunningJob]:
+        return find(retry_until(lambda: Snapshot.read(engine, among), deadline), concerns)
 
     if jobs := running():
         report(f"waiting up to {deadline.left:.0f} s for the running {form(jobs, 'job')} {', '.join(map(str, jobs))}")
@@ -82,6 +87,7 @@ def wait(
             cause = f"the {form(jobs, 'job')} {', '.join(map(str, jobs))} {form(jobs, 'is', 'are')} still running"
             raise JobIsRunning(action, cause=cause, hint=advice(jobs))
         deadline.clock.sleep(POLL)
-        if not (jobs := running()):  # A job with several completions has no task for a moment between two of them.
+        if not (jobs := running(Scope.named(*(job.name for job in jobs)))):
+            # A job with several completions has no task for a moment between two of them, and another may have started.
             deadline.clock.sleep(POLL)
             jobs = running()

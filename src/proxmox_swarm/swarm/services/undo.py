@@ -21,7 +21,7 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import Scope, Snapshot
 from proxmox_swarm.swarm.objects.labels import accepted_tasks, has_external_replicas
 from proxmox_swarm.swarm.services import last_deployment, previous_version
 from proxmox_swarm.swarm.services.drift import live_fields
@@ -139,7 +139,7 @@ def run(swarm: Swarm, steps: Sequence[Step], timeout: float, report: Callable[[s
 
 def _results(writer: Writer, ids: set[str]) -> list[tuple[Result, bool]]:
     """Return each service's current result, and whether its rollback has ended."""
-    snapshot = retry_until(lambda: Snapshot.read(writer.engine), writer.deadline)
+    snapshot = retry_until(lambda: Snapshot.read(writer.engine, Scope.of(*ids)), writer.deadline)
     services = [service for service in snapshot.services if service.id in ids]
     if len(services) < len(ids):
         raise SwarmError(

@@ -81,9 +81,9 @@ class WorldServices:
 class EngineServices(SlowStops, EngineObjects):
     """The API for services."""
 
-    def services(self: Any) -> list[Service]:
-        _, swarm = self._manage("services")
-        return [Service(one) for one in copy.deepcopy(list(swarm.services.values()))]
+    def services(self: Any, filters: Mapping[str, list[str]] | None = None) -> list[Service]:
+        _, swarm = self._manage("services", filters)
+        return [Service(copy.deepcopy(one)) for one in list(swarm.services.values()) if _matches(one, **filters or {})]
 
     def service(self: Any, service_id: str) -> Service:
         _, swarm = self._manage("service", service_id)
@@ -212,6 +212,18 @@ class EngineServices(SlowStops, EngineObjects):
             counts[node.id] += 1
             self.world.add_task(service, node, slot)
         service["UpdateStatus"] = {"State": self.world.update_ends, "Message": "update paused due to failure"}
+
+
+def _matches(service: dict[str, Any], **filters: list[str]) -> bool:
+    """Any prefix of ``id`` and of ``name``, and every ``label``, must match (swarmkit controlapi, ListServices)."""
+    assert filters.keys() <= {"id", "name", "label"}
+    labels = service["Spec"].get("Labels") or {}
+    wanted = dict(entry.partition("=")[::2] for entry in filters.get("label", ()))
+    return (
+        service["ID"].startswith(tuple(filters.get("id") or [""]))
+        and service["Spec"]["Name"].startswith(tuple(filters.get("name") or [""]))
+        and all(key in labels and value in ("", labels[key]) for key, value in wanted.items())
+    )
 
 
 @functools.cache

@@ -696,7 +696,15 @@ class FakeEngine(EngineServices):
     def tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:
         _, swarm = self._manage("tasks", dict(filters))
         placed = [{"NodeID": node.id, **task} for node in swarm.nodes.values() for task in node.tasks]
-        keys = {"node": "NodeID", "service": "ServiceID"}
+        keys = {"node": "NodeID", "service": "ServiceID", "id": "ID"}
+        # The engine looks up each service and node first, and an empty list is no filter (moby daemon/cluster/tasks.go).
+        filters = {key: values for key, values in filters.items() if values}
+        ids = {name: one["ID"] for one in swarm.services.values() for name in (one["ID"], one["Spec"]["Name"])}
+        for kind, known in (("service", ids), ("node", swarm.nodes)):
+            if missing := [name for name in filters.get(kind, ()) if name not in known]:
+                raise self._error(404, f"{kind} {missing[0]} not found")
+        if "service" in filters:
+            filters["service"] = [ids[name] for name in filters["service"]]
         # Tasks of standalone containers are listed only on request (moby daemon/cluster/tasks.go).
         runtimes = filters.get("runtime") or ["container"]
         placed = [task for task in placed if task.get("Spec", {}).get("Runtime", "container") in runtimes]

@@ -15,6 +15,6 @@ def test_a_snapshot_is_shared_and_never_older_than_requested(world: World) -> No
     with ThreadPoolExecutor(20) as threads:
         seen = list(threads.map(lambda _: watch_of(swarm.id).since(engine, start_time, world.clock), range(20)))
     assert len({id(one) for one in seen}) == 1
-    assert [name for _, name, _ in world.calls] == ["services", "nodes", "tasks"]
+    assert sorted(name for _, name, _ in world.calls) == ["nodes", "services", "tasks"]
     later = watch_of(swarm.id).since(engine, world.now, world.clock)
     assert later.at > seen[0].at

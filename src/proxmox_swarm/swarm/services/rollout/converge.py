@@ -13,9 +13,9 @@ from proxmox_swarm.swarm.engine.api import EngineApi
 from proxmox_swarm.swarm.engine.errors import OperationError
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import Service
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope, Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
-from proxmox_swarm.swarm.objects.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS
+from proxmox_swarm.swarm.objects.labels import EXTERNAL, LIFETIME, ONE_SHOT, REPLICAS, STACK
 from proxmox_swarm.swarm.objects.placement import is_schedulable, may_run
 from proxmox_swarm.swarm.services.one_writer import Writer
 from proxmox_swarm.swarm.services.rollout import blocked, failure, health, lifetime, rollback, stuck_update
@@ -32,6 +32,8 @@ CRASH_LOOP_FAILURES = 3
 FAILED_PULLS = 2
 #: Seconds without any change in the swarm after which a task without a node or an IP address is considered blocked.
 BLOCKED_TIMEOUT = 20.0
+#: Seconds between two reads of other services, which matter only while this one is blocked or failing.
+OTHERS_POLL = 5.0
 #: Seconds before the first progress report, and between reports.
 REPORT = 10.0
 _ENDINGS: dict[str, Ending] = {
@@ -104,6 +106,8 @@ class Convergence:
     report: Callable[[str], None] = lambda _text: None
     #: the nodes that this run leaves out
     excluded: Collection[str] = ()
+    #: whether :mod:`digests` has the record of the deployed image already
+    is_remembered: bool = False
     _writer: Writer = field(init=False)
     _ignored: set[str] = field(default_factory=set)  # tasks whose failures do not count
     _lost: set[str] = field(default_factory=set)  # tasks on lost nodes for which the update was restarted
@@ -111,7 +115,7 @@ class Convergence:
     _forced: bool = False
     _after: float = 0.0
     _steady_since: float | None = None
-    _blocked: tuple[object, float] | None = None  # the value of blocked.circumstances, and when it last changed
+    _blocked: tuple[object, float] | None = None  # blocked.circumstances or None if unread, and when it last changed
     _reported: tuple[str, float] = ("", 0.0)
     #: each failed task's slot or node, and whether its image could not be pulled
     _failed: dict[str, tuple[object, bool]] = field(default_factory=dict)
@@ -124,7 +128,8 @@ class Convergence:
         self._reported = ("", self._after)
         self._ignored = {task.id for task in self.earlier}
         try:
-            found = self._writer.poll(self._check, POLL)
+            with watch_of(self.cluster_id).awaiting(self.deployed.id):
+                found = self._writer.poll(self._check, POLL)
         except _Ended as end:
             raise self._give_up(end.ending) from None
         if found is not None:
@@ -135,8 +140,9 @@ class Convergence:
 
     def _check(self) -> tuple[Service, ServiceStatus] | None:
         clock = self.deadline.clock
+        moment = max(self._after, clock.now() - POLL)
         try:
-            snapshot = watch_of(self.cluster_id).since(self.engine, max(self._after, clock.now() - POLL), clock)
+            snapshot = watch_of(self.cluster_id).poll(self.engine, self.deployed.id, moment, clock)
         except OperationError as error:  # The next poll tries another manager.
             self._last = error
             return None
@@ -241,12 +247,15 @@ class Convergence:
         if not (tasks or stopped) or (self.accept is not None and has_converged(status, self.accept)):
             self._blocked = None
             return
-        circumstances = blocked.circumstances(snapshot, service)
-        if self._blocked is None or self._blocked[0] != circumstances:
-            self._blocked = circumstances, snapshot.at
-        pause = service.spec.update_policy.delay
+        known, since = self._blocked = self._blocked or (None, snapshot.at)
         # The update's next step may free capacity, so allow for its delay.
-        if snapshot.at - self._blocked[1] < BLOCKED_TIMEOUT + (pause if service.update.in_progress else 0):
+        limit = BLOCKED_TIMEOUT + (service.spec.update_policy.delay if service.update.in_progress else 0)
+        if known is None and snapshot.at - since < OTHERS_POLL:  # Every new task lacks a node for a moment.
+            return
+        swarm = self._others(EVERYTHING, snapshot, decides=snapshot.at - since >= limit)
+        circumstances = blocked.circumstances(swarm, service)
+        self._blocked = circumstances, since if known in (None, circumstances) else snapshot.at
+        if snapshot.at - self._blocked[1] < limit:
             return
         self._blocked = None
         if not tasks:
@@ -260,8 +269,13 @@ class Convergence:
             and self._force("a task from an earlier deployment is still pending")
         ):
             return
-        if not blocked.may_clear(snapshot, service, all_tasks):
+        if not blocked.may_clear(swarm, service, all_tasks):
             raise _Ended("blocked")
+
+    def _others(self, scope: Scope, poll: Snapshot, *, decides: bool) -> Snapshot:
+        """Return a recent snapshot of other services. If it ``decides`` that the wait ends, it is as new as the poll."""
+        moment, watch = poll.at - (0 if decides else OTHERS_POLL), watch_of(self.cluster_id)
+        return retry_until(lambda: watch.since(self.engine, moment, self.deadline.clock, scope), self.deadline)
 
     def _report_waiting(self, snapshot: Snapshot, service: Service, status: ServiceStatus) -> None:
         last, at = self._reported
@@ -305,12 +319,15 @@ class Convergence:
         restart = service.spec.template.restart
         too_late = lifetime.is_scheduled(service.spec) or restart.delay > max(self.deadline.left, lifetime.SCHEDULE)
         attempts = 1 if too_late else restart.starts
-        if attempts is None and _others_are_starting(snapshot, service):
+        is_loop = _max_count(slot for slot, _ in self._failed.values()) >= (attempts or CRASH_LOOP_FAILURES)
+        if attempts is not None or not (stack := service.spec.stack):
+            return is_loop
+        if _others_are_starting(self._others(Scope.labeled(STACK, stack), snapshot, decides=is_loop), service):
             # Many services exit until their database is up, so count failures only after the rest of the stack has started.
             self._ignored |= self._failed.keys()
             self._failed.clear()
             return False
-        return _max_count(slot for slot, _ in self._failed.values()) >= (attempts or CRASH_LOOP_FAILURES)
+        return is_loop
 
     def _give_up(self, ending: Ending) -> ServiceNotConverged:
         """Find the cause, roll back where that helps, and return the error."""
@@ -357,12 +374,9 @@ def _is_scheduled(service: Service) -> bool:
 
 
 def _others_are_starting(snapshot: Snapshot, service: Service) -> bool:
-    """Return whether other services of the same Docker stack are still starting and are not in a crash loop."""
-    stack = service.spec.stack
-    if not stack:
-        return False
+    """Return whether other services in the snapshot of a Docker stack are still starting and are not in a crash loop."""
     for other in snapshot.services:
-        if other.id == service.id or other.spec.stack != stack:
+        if other.id == service.id:
             continue
         status = status_of(snapshot, other)
         failures = sum(health.has_failed(other, task) for task in snapshot.tasks_of(other))
