@@ -9,7 +9,7 @@ import shutil
 import socket
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -21,6 +21,7 @@ from proxmox_swarm.toolchain.errors import SourceFailed
 
 #: The password of both servers. Tests search the output for it.
 SECRET = "of-the-store"
+S3_KEYS = {"AWS_ACCESS_KEY_ID": "admin", "AWS_SECRET_ACCESS_KEY": SECRET}
 
 
 @cache
@@ -37,10 +38,10 @@ def _s3_program() -> tempfile.TemporaryDirectory[str]:
 
 
 @contextmanager
-def s3() -> Iterator[str]:
-    """An S3 server. Yields the backend's URL."""
-    keys = {"AWS_ACCESS_KEY_ID": "admin", "AWS_SECRET_ACCESS_KEY": SECRET}
-    with subprocess.Popen([f"{_s3_program().name}/s3-server"], env=keys, stdout=subprocess.PIPE, text=True) as server:
+def s3(host: str = "127.0.0.1", prefix: Sequence[str] = ()) -> Iterator[str]:
+    """An S3 server, started through the command ``prefix``. Yields the backend's URL."""
+    argv = [*prefix, f"{_s3_program().name}/s3-server", host]
+    with subprocess.Popen(argv, env=S3_KEYS, stdout=subprocess.PIPE, text=True) as server:
         try:
             assert server.stdout is not None
             address = server.stdout.readline().strip()
