@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import argparse
 
-from tests.bench import backups, calls, deployments, hosts, joins, offline, peers, previews, rolling
+from tests.bench import backups, calls, deployments, hosts, joins, offline, peers, previews, remote, rolling
 
 BENCHES = {
     "peers": peers.main,
@@ -21,6 +21,7 @@ BENCHES = {
     "joins": joins.main,
     "rolling": rolling.main,
     "offline": offline.main,
+    "remote": remote.main,
 }
 #: Former benchmarks that are now rows of a table.
 ALIASES = {"up": "peers", "unchanged": "peers", "deploy": "peers"}
