@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.common.steps import BUILD, OUTPUT, RESTARTING, UPDATE_FAILED, progress_line
+from proxmox_swarm.common.steps import BUILD, OUTAGE, OUTPUT, RESTARTING, UPDATE_FAILED, progress_line
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.runner.diagnostics import PROBLEM, is_noise, reason
 from proxmox_swarm.runner.machines import advice
@@ -24,8 +24,8 @@ COLOUR = re.compile(r"<\{%.*?(?:%\}>|\Z)", re.DOTALL)
 QUIET = {"same", "read", "refresh"}
 #: Steps that do not complete a resource. A replacement emits delete-replaced, replace, and finally create-replacement.
 UNFINISHED = {"delete", "delete-replaced", "discard", "replace"}
-#: The subjects of provider messages that are printed as progress lines: the swarm as a whole, hooks and builds.
-SHOWN = ("swarm", "hook", BUILD)
+#: The subjects of provider messages that are printed as progress lines: the swarm as a whole, hooks, builds and outages.
+SHOWN = ("swarm", "hook", BUILD, OUTAGE)
 WARNING = "warning: "
 #: The tags of provider messages that are always printed: container output, warnings, restarts and rollbacks.
 NOTABLE = (OUTPUT, WARNING, RESTARTING, UPDATE_FAILED)
@@ -57,6 +57,8 @@ class Progress:
     steps: dict[str, str] = field(default_factory=dict)
     #: the warnings that were already printed, by this run or with its plan
     warned: set[str] = field(default_factory=set)
+    #: the resources with a printed error
+    _named: set[str] = field(default_factory=set)
     _advised: list[str] = field(default_factory=list)
     _done: dict[str, dict[str, str]] = field(default_factory=dict)
     _phase_start: float = 0.0
@@ -194,11 +196,17 @@ class Progress:
             self._steps.note(subject, detail)
         if severity == "error" and not is_noise(text):
             self.failed_urns.add(diagnostic.get("urn", ""))
-        if severity not in {"error", "warning"} or text in self.errors or is_noise(text):
+        if severity not in {"error", "warning"} or is_noise(text):
+            return
+        name = Urn(diagnostic.get("urn", "")).name
+        if text in self.errors:
+            if severity == "error" and name and name not in self._named:  # The last line will name it.
+                self._named.add(name)
+                self._say(f"error: {name}: failed for the same reason")
             return
         if severity == "error":
             self.errors.append(text)
-        name = Urn(diagnostic.get("urn", "")).name
+            self._named.add(name)
         if severity == "warning" and not self._is_new(f"{name}: {text}"):
             return
         if name and severity == "error":

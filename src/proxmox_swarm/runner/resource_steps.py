@@ -25,6 +25,8 @@ STEP_LABELS = {
     ("Member", "create"): ("joining the swarm", "joined the swarm"),
     ("Member", "update"): ("updating the node", "node updated"),
     ("Member", "delete"): ("taking the node out of service", "taken out of service"),
+    ("Images", "create"): ("preparing the built images", "images ready"),
+    ("Images", "update"): ("preparing the built images", "images ready"),
     ("Service", "create"): ("starting tasks", "service deployed"),
     ("Service", "update"): ("updating tasks", "service updated"),
 }
@@ -42,6 +44,34 @@ NOUNS = {
     "VirtualIp": "virtual IP",
     "GlusterServer": "GlusterFS server",
     "GlusterVolume": "GlusterFS volume",
+}
+#: The nouns of the types whose steps are shown only while they run.
+MINOR_NOUNS = {
+    "AfterUp": "hook",
+    "Autolock": "autolock setting",
+    "BeforeJoin": "hook",
+    "CaRotation": "root CA",
+    "Claim": "reservation of the VM ID",
+    "Cluster": "swarm",
+    "ClusterSettings": "settings of the swarm",
+    "Departure": "membership in the swarm",
+    "External": "list of external objects",
+    "File": "VM image",
+    "FileLegacy": "cloud-init file",
+    "FirewallPeer": "firewall rules",
+    "FirstBoot": "first-boot settings",
+    "Generated": "generated value",
+    "Haresource": "HA entry",
+    "Harule": "HA rule",
+    "HostClaim": "reservation of the host",
+    "HostState": "host settings",
+    "Images": "built images",
+    "InSwarm": "hook",
+    "RestoredState": "Raft state",
+    "SavedState": "copy of the Raft state",
+    "TokenRotation": "join tokens",
+    "Undeclared": "list of undeclared nodes",
+    "Volumes": "list of volumes",
 }
 VERBS = {
     "create": ("creating", "created"),
@@ -120,7 +150,7 @@ class ResourceSteps:
         operation, kind, urn = metadata["op"].partition("-")[0], resource.short_type, resource.urn
         if resource.is_component or resource.is_builtin or _is_retained(metadata):
             return
-        noun = f"the {NOUNS[kind]}" if kind in NOUNS else f"resource {kind.removesuffix('Legacy')}"
+        noun = f"the {MINOR_NOUNS.get(kind) or noun_of(resource)}"
         if operation == "refresh" and (kind in READS or kind in NOUNS):
             doing, result = READS.get(kind, f"reading {noun}"), ""
         elif operation in VERBS and self._changes:

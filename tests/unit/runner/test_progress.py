@@ -9,9 +9,11 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common.effects import Effect, Impact, Topic
-from proxmox_swarm.common.steps import progress_line
+from proxmox_swarm.common.steps import BOARD, progress_line
 from proxmox_swarm.runner.progress import Progress
+from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.settings import Settings, load, read_stack_file
+from proxmox_swarm.state import Kind
 from tests import golden
 
 ROOT = Path(__file__).parents[3]
@@ -200,6 +202,21 @@ def test_a_failure_is_reported_immediately_and_only_once(watcher: Watcher) -> No
     assert watcher.feed(ERROR, FAILED, UPDATE_FAILED) == []
     assert watcher.progress.errors == ["docker-app-2: cannot\nsecond line"]
     assert [*watcher.progress.failed] == ["docker-app-2"]
+
+
+def test_each_resource_that_fails_for_one_reason_is_named(watcher):
+    events = [diagnostic("error", "no manager", urn=f"urn:x::{name}") for name in ("one_a", "shop", "shop")]
+    golden.check(watcher.feed(*events), "one_a", "shop")
+
+
+@pytest.mark.parametrize("operation", ["create", "update", "delete"])
+def test_no_step_is_named_after_a_pulumi_type(operation):
+    for kind in [*(kind for kind in Kind if "swarm:index" not in kind), "random:index/randomPassword:RandomPassword"]:
+        urn = f"urn:pulumi:lab::swarm::{kind}::x"
+        metadata = {"op": operation, "urn": urn, "type": kind, "new": {"custom": True}}
+        ResourceSteps(print).take({"resourcePreEvent": {"metadata": metadata}})
+        if step := BOARD.running.pop(urn, None):
+            assert not re.search("[A-Z][a-z]", step.doing.replace("GlusterFS", "").replace("Raft", "")), step.doing
 
 
 def test_a_proxmox_error_is_reported_once_without_the_provider_wrapping(watcher: Watcher) -> None:
