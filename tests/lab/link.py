@@ -19,6 +19,7 @@ import shlex
 import subprocess
 import sys
 import threading
+import time
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -50,7 +51,7 @@ class Traffic:
 
 class Link:
     def __init__(self, relay):
-        self._relay, self._lock = relay, threading.Lock()
+        self._relay, self._lock, self._back_at = relay, threading.Lock(), 0
         self._ask()
 
     def _ask(self, **change):
@@ -65,6 +66,11 @@ class Link:
     def blackhole(self, seconds=30):
         """Drop all packets from now on, for this long. Returns at once."""
         self._ask(blackhole=seconds)
+        self._back_at = time.monotonic() + seconds
+
+    def wait(self):
+        """Wait for the end of the blackhole."""
+        time.sleep(max(self._back_at - time.monotonic(), 0))
 
     def reset(self):
         """Reset every open TCP connection, at both ends."""

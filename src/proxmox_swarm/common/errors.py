@@ -53,6 +53,10 @@ class Unreachable(HostError):
     """The machine did not respond, or the connection broke. This never proves that the machine was deleted."""
 
 
+class ConnectionBroke(Unreachable):
+    """The connection broke after a command had started. The command may have run, or may still be running."""
+
+
 class AuthenticationFailed(HostError):
     """The machine rejected the SSH login, or no usable private key was found."""
 

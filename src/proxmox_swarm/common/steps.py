@@ -20,6 +20,8 @@ LEAVING = "drain, leave"
 OUTPUT, RESTARTING, UPDATE_FAILED = "| ", "restarting: ", "update failed: "
 #: The subject of the progress lines about built images.
 BUILD = "build"
+#: The subject of the progress lines about an outage of this computer's link.
+OUTAGE = "link"
 
 
 @dataclass

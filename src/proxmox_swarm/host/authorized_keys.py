@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.public_keys import describe_keys, printable_key
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection, verify_login
@@ -56,9 +57,8 @@ def apply(
 
 def _run(conn: Connection, args: dict[str, Any]) -> dict[str, Any]:
     what = f"{'changing' if 'keys' in args else 'reading'} the SSH keys of {conn.target.user}"
-    result: dict[str, Any] = run_script(
-        conn, "authorized_keys", {**args, "user": conn.target.user}, what=what, timeout=60
-    )
+    run = run_script if "keys" in args else repeatable(run_script)
+    result: dict[str, Any] = run(conn, "authorized_keys", {**args, "user": conn.target.user}, what=what, timeout=60)
     if refused := result.get("refused"):
         raise CommandFailed(
             what,

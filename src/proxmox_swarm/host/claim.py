@@ -10,6 +10,7 @@ from typing import Any
 
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host import authorized_keys, files, state
 from proxmox_swarm.host.remote.shared.packages import SUPPORTED
 from proxmox_swarm.host.script import run_script
@@ -64,6 +65,7 @@ class Inspection:
         )
 
 
+@repeatable
 def inspect(conn: Connection) -> Inspection:
     """Inspect a host without changing it. Raises HostRefused if it lacks sudo or Python, otherwise HostError."""
     try:

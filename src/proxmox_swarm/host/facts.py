@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.redact import redact
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
@@ -35,6 +36,7 @@ class HostFacts:
     dockerd_said: str = ""
 
 
+@repeatable
 def read_facts(conn: Connection, mounts: Sequence[str], *, timeout: float) -> HostFacts:
     """Read the node certificate, dockerd's state, and the disks at ``/``, at Docker's data root and at ``mounts``.
 

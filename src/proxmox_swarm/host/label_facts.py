@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.target import Target
 
 #: The rule for each label: ``fact``, and optionally ``at_least``, ``vendor`` and ``path``.
@@ -61,6 +62,7 @@ class Facts:
         return str(count) if minimum is None else _label_value(count >= minimum)
 
 
+@repeatable
 def read(target: Target, rules: Rules, connect_timeout: float) -> Facts:
     """Read the facts that the rules require, in one round trip. Raises HostError."""
     from proxmox_swarm.host.script import run_script

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 
@@ -11,6 +12,7 @@ from proxmox_swarm.host.target import Target
 _SCRIPT = 'for path; do if [ -e "$path" ]; then printf y; else printf n; fi; done'
 
 
+@repeatable
 def missing_paths(target: Target, paths: Sequence[str], timeout: float) -> list[str]:
     """Return the paths that do not exist on the host, checked as root. Raises HostError."""
     with connect(target, timeout) as connection:

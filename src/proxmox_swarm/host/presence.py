@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
 from proxmox_swarm.common.errors import HostError, HostKeyMismatch, OperationError, Unreachable
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 
@@ -24,7 +25,7 @@ def offline_error(target: Target, *, confirm: bool = False) -> HostError | None:
     try:
         ssh = connect(target, TIMEOUT)
         if confirm:
-            ssh.run(["true"], timeout=TIMEOUT)
+            repeatable(ssh.run)(["true"], timeout=TIMEOUT)
     except (Unreachable, HostKeyMismatch) as error:
         return error
     except OperationError:

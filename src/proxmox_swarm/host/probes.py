@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.script import CONNECT_TIMEOUT, run_script
 from proxmox_swarm.host.ssh.connection import Connection
 
@@ -65,6 +66,7 @@ class Results:
     backups: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
 
 
+@repeatable
 def probe(conn: Connection, probes: Probes) -> Results:
     """Run the probes on a node. Raises HostError."""
     found = run_script(

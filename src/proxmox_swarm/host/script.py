@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common.errors import CommandFailed
+from proxmox_swarm.common.outage import repeatable
 
 if TYPE_CHECKING:
     from proxmox_swarm.host.ssh.connection import Connection
@@ -84,7 +85,8 @@ def run_feature(
     connection: Connection, feature: str, action: str, args: Mapping[str, Any], *, what: str, timeout: float
 ) -> Any:
     """Run one action (``apply``, ``check``, ``remove``) of ``remote/features/<feature>.py``; see :func:`run_script`."""
-    return run_script(connection, f"features/{feature}", {**args, "action": action}, what=what, timeout=timeout)
+    run = repeatable(run_script) if action == "check" else run_script
+    return run(connection, f"features/{feature}", {**args, "action": action}, what=what, timeout=timeout)
 
 
 def run_with_data(

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from proxmox_swarm.common.errors import EngineConfigRefused, HostError
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host import files
 from proxmox_swarm.host.script import run_script
 from proxmox_swarm.host.ssh.connection import Connection
@@ -70,6 +71,7 @@ class HostSpec:
     shared: bool = False
 
 
+@repeatable
 def observe(conn: Connection, spec: HostSpec) -> dict[str, Any]:
     """Return the host's actual settings, which equal the declared ones if there is no drift. Raises HostError."""
     result = run_script(conn, "host_state", {"paths": _PATHS}, what="reading the host's settings", timeout=60)

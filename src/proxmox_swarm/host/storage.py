@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.script import run_script
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ class PathFacts:
     empty: bool
 
 
+@repeatable
 def read_paths(connection: Connection, paths: Sequence[str], *, timeout: float) -> list[PathFacts]:
     """Return the facts of each path. Works while dockerd is down. Raises HostError."""
     found = run_script(connection, "storage", {"paths": list(paths)}, what="locating data", timeout=timeout)

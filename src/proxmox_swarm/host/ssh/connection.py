@@ -15,6 +15,7 @@ from types import TracebackType
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import AuthenticationFailed, CommandFailed, HostKeyMismatch, Unreachable
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.host.target import Target
 
 __all__ = ["Connection", "Result", "Target", "connect", "verify_login", "wait_for_ssh"]
@@ -27,9 +28,10 @@ GRACE = 30.0
 PRINTS = "prints text before it runs a command"
 SILENCE = "Make its ~/.bashrc and ~/.ssh/rc print only in interactive sessions."
 _READ = 'if [ -e "$1" ]; then exec cat -- "$1"; fi; exit 44'
+#: A broken connection looks like the end of the input, so the size is checked.
 _WRITE = (
     'set -e; umask 077; mkdir -p -- "${1%/*}"; t=$(mktemp -- "$1.XXXXXX"); trap \'rm -f -- "$t"\' EXIT; '
-    'cat >"$t"; chown -- "$3" "$t"; chmod -- "$2" "$t"; mv -f -- "$t" "$1"; trap - EXIT'
+    'cat >"$t"; [ $(wc -c <"$t") -eq "$4" ]; chown -- "$3" "$t"; chmod -- "$2" "$t"; mv -f -- "$t" "$1"; trap - EXIT'
 )
 
 
@@ -85,6 +87,7 @@ class Connection:
             )
         return result.stdout
 
+    @repeatable
     def read_file(self, path: str, *, timeout: float = 30) -> bytes | None:
         """Read a file as root. Return None if the file does not exist."""
         result = self.run(["sh", "-c", _READ, "sh", path], sudo=True, timeout=timeout)
@@ -99,11 +102,13 @@ class Connection:
             )
         return result.stdout
 
+    @repeatable
     def write_file(
         self, path: str, data: bytes, mode: int = 0o644, owner: str = "root:root", *, timeout: float = 30
     ) -> None:
         """Write a file atomically as root, and create missing parent directories."""
-        self.check(["sh", "-c", _WRITE, "sh", path, f"{mode:o}", owner], input=data, sudo=True, timeout=timeout)
+        argv = ["sh", "-c", _WRITE, "sh", path, f"{mode:o}", owner, str(len(data))]
+        self.check(argv, input=data, sudo=True, timeout=timeout)
 
 
 def connect(target: Target, timeout: float) -> Connection:

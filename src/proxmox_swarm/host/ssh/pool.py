@@ -9,13 +9,21 @@ import os
 import socket
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, TypeVar
 
 import asyncssh
 
-from proxmox_swarm.common.errors import AuthenticationFailed, CommandTimeout, HostError, HostKeyMismatch, Unreachable
+from proxmox_swarm.common import outage
+from proxmox_swarm.common.errors import (
+    AuthenticationFailed,
+    CommandTimeout,
+    ConnectionBroke,
+    HostError,
+    HostKeyMismatch,
+    Unreachable,
+)
 from proxmox_swarm.host.ssh.credentials import Jump, jump_host, known_hosts, login_options
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.target import Target
@@ -41,6 +49,7 @@ OFFLINE_FOR = 15.0
 #: and blocks it at a total of 15 s (sshd_config(5), PerSourcePenalties). The block also affects the user's own `ssh`.
 REFUSED_FOR = 6.0
 
+T = TypeVar("T")
 Process = asyncssh.SSHClientProcess[bytes]
 Key = tuple[Target, Jump | None]
 
@@ -90,6 +99,7 @@ class Slot:
         try:
             self._connection = await _open(self.target, self.jump, timeout, dial_timeout)
             self._failure = None
+            outage.LINK.responded(self._first_hop)
             return self._connection
         except Unreachable as error:
             if self.target.may_be_offline:
@@ -101,6 +111,35 @@ class Slot:
         finally:
             self._opening = None
 
+    @property
+    def _first_hop(self) -> outage.Endpoint:
+        if self.jump is not None:
+            return self.jump.host, self.jump.port
+        return last_addresses.get(self.target, self.target.address), self.target.port
+
+    async def despite_outages(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Log in or start a session, and try again if this computer's link was the cause of a failure."""
+        for number in range(outage.ATTEMPTS - 1):
+            started, known_offline = time.monotonic(), self._failure
+            try:
+                return await attempt()
+            except Unreachable as error:
+                cause = error.__cause__
+                if (known_offline and error is known_offline[1]) or getattr(cause, "errno", None) in outage.REFUSALS:
+                    raise
+                outage.LINK.expect([self._first_hop])
+                check = await asyncio.wrap_future(outage.LINK.check())
+                if outage.LINK.is_lost:
+                    raise Unreachable(error.action, target=error.target, cause=error.cause, hint=outage.HINT) from error
+                # A reset during the login, or an outage that ended just after the last SYN.
+                was_brief = (
+                    isinstance(cause, ConnectionError | asyncssh.ConnectionLost) and self._first_hop in check.accepting
+                )
+                if not (check.was_down_since(started) or (was_brief and number == 0)):
+                    raise
+                self._failure = None
+        return await attempt()
+
     def drop(self, connection: asyncssh.SSHClientConnection) -> None:
         """Close a broken connection and remove it from the slot."""
         if self._connection is connection:
@@ -109,6 +148,9 @@ class Slot:
 
     async def start(self, command: str, timeout: float) -> Process:
         """Start a command. If a reused connection is dead, reconnect once before the command runs."""
+        return await self.despite_outages(lambda: self._start_within(command, timeout))
+
+    async def _start_within(self, command: str, timeout: float) -> Process:
         try:
             async with _with_timeout(timeout, self.target, "connecting by SSH"):
                 return await self._start(command, timeout)
@@ -155,9 +197,16 @@ def slot(target: Target) -> Slot:
 
 
 async def ensure(target: Target, timeout: float, tcp_timeout: float | None = None) -> None:
-    """Open a connection to the host within ``timeout`` seconds, unless one is already open."""
-    async with _with_timeout(timeout, target, "connecting by SSH"):
-        await slot(target).get(timeout, tcp_timeout)
+    """Open a connection to the host within ``timeout`` seconds, unless one is already open.
+
+    A caller that passes ``tcp_timeout`` polls a host that it expects to be down, so it does not wait for the link.
+    """
+
+    async def attempt() -> None:
+        async with _with_timeout(timeout, target, "connecting by SSH"):
+            await slot(target).get(timeout, tcp_timeout)
+
+    await (slot(target).despite_outages(attempt) if tcp_timeout is None else attempt())
 
 
 async def follow(target: Target, addresses: Sequence[str], timeout: float, tcp_timeout: float) -> None:
@@ -176,22 +225,24 @@ async def try_login(target: Target, timeout: float) -> None:
 
 async def run(target: Target, command: str, data: bytes, timeout: float) -> tuple[int, bytes, bytes]:
     """Run a command with ``data`` as its stdin. Return its exit code (-1 if a signal ended it), stdout and stderr."""
-    host_slot = slot(target)
-    async with _with_timeout(timeout, target, f"waiting {timeout:.0f} s for `{command[:60]}`"), host_slot.sessions:
-        process = await host_slot.start(command, timeout)
-        try:
-            # The command may exit without reading its input. Its exit code shows whether it succeeded.
-            with contextlib.suppress(BrokenPipeError):
-                process.stdin.write(data)
-                process.stdin.write_eof()
-            stdout, stderr = await process.communicate()
-        except (OSError, asyncssh.Error) as error:
-            raise connection_error(target, error) from error
-        finally:
-            process.close()
-        if process.returncode is None:
-            raise connection_error(target, ConnectionResetError("the connection broke while the command ran"))
-        return process.returncode, stdout or b"", stderr or b""
+    host_slot, action = slot(target), f"waiting {timeout:.0f} s for `{command[:60]}`"
+    async with contextlib.AsyncExitStack() as stack:
+        async with _with_timeout(timeout, target, action):
+            await stack.enter_async_context(host_slot.sessions)
+        process = await host_slot.start(command, timeout)  # A wait for the link is not the command's time.
+        stack.callback(process.close)
+        async with _with_timeout(timeout, target, action):
+            try:
+                # The command may exit without reading its input. Its exit code shows whether it succeeded.
+                with contextlib.suppress(BrokenPipeError):
+                    process.stdin.write(data)
+                    process.stdin.write_eof()
+                stdout, stderr = await process.communicate()
+            except (OSError, asyncssh.Error) as error:
+                raise connection_broke(target) from error
+    if process.returncode is None:
+        raise connection_broke(target)
+    return process.returncode, stdout or b"", stderr or b""
 
 
 class Running:
@@ -223,7 +274,7 @@ class Running:
         try:
             return await self._process.stdout.read(65536)
         except (OSError, asyncssh.Error) as error:
-            raise connection_error(self._target, error) from error
+            raise connection_broke(self._target) from error
 
     def end_input(self) -> None:
         """Close the command's stdin."""
@@ -244,7 +295,7 @@ class Running:
         ):
             stdout, stderr = await self._process.communicate()
         if self._process.returncode is None:
-            raise connection_error(self._target, ConnectionResetError("the connection broke while the command ran"))
+            raise connection_broke(self._target)
         return self._process.returncode, stdout or b"", stderr or b""
 
     def close(self) -> None:
@@ -479,6 +530,16 @@ def connection_error(target: Target, error: BaseException) -> Unreachable:
         target=str(target),
         cause=reason,
         hint="Check that the machine is running and reachable from here, then run this again.",
+    )
+
+
+def connection_broke(target: Target) -> ConnectionBroke:
+    """Return the error for a connection that broke while a command ran."""
+    return ConnectionBroke(
+        "running a command by SSH",
+        target=str(target),
+        cause="the connection broke while the command ran",
+        hint="Check this computer's connection (VPN, Wi-Fi) and that the machine is running, then run this again.",
     )
 
 

@@ -12,11 +12,12 @@ from urllib.parse import quote
 import requests
 from proxmoxer.core import AuthenticationError, ResourceException
 
-from proxmox_swarm.common import manual
+from proxmox_swarm.common import manual, outage
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.proxmox.api.advice import is_read_only, with_advice
 from proxmox_swarm.proxmox.api.connection import ProxmoxError as ProxmoxError
 from proxmox_swarm.proxmox.api.connection import log_in, reason, rejected_login_error
+from proxmox_swarm.proxmox.api.transport import endpoint_of
 
 TASK_POLL = 0.3
 #: The status codes that Proxmox VE returns when it cannot reach another host (defined by AnyEvent::HTTP).
@@ -63,6 +64,7 @@ class Client:
 
     def __init__(self, endpoints: Sequence[str], *, insecure: bool = False) -> None:
         tried: list[str] = []
+        outage.LINK.expect(map(endpoint_of, endpoints))
         for endpoint in endpoints:
             try:
                 self._api = log_in(endpoint, insecure)
@@ -346,7 +348,8 @@ class Client:
         try:
             return call()
         except (requests.RequestException, ResourceException, AuthenticationError) as error:
-            raise ProxmoxError(with_advice(f"could not {action} at {self.endpoint}: {reason(error)}")) from error
+            text = f"could not {action} at {self.endpoint}: {reason(error)}"
+            raise ProxmoxError(f"{text}. {outage.HINT}" if outage.LINK.is_lost else with_advice(text)) from error
 
 
 class ApiSettings(Protocol):

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import ssl
+import time
 from typing import Any
+from urllib.parse import urlsplit
 
 import requests
 import urllib3
 from requests.adapters import HTTPAdapter
 from urllib3.util import create_urllib3_context
 
+from proxmox_swarm.common import outage
+
 CONNECT_TIMEOUT = 5.0
 #: A host probes each storage for up to ten seconds before it lists them. pveproxy times out after thirty.
 ANSWER_TIMEOUT = 35.0
 #: The timeout for requests that only test whether a host is reachable. A rejected login takes three seconds.
 PROBE_TIMEOUT = 8.0
+_INTERRUPTIONS = (requests.ConnectionError, requests.Timeout, requests.exceptions.ChunkedEncodingError)
 
 
 class Session(requests.Session):
@@ -29,11 +34,34 @@ class Session(requests.Session):
         self.mount("https://", _Adapter(bool(self.verify), fingerprint))
 
     def request(self, method: str | bytes, url: str | bytes, *arguments: Any, **options: Any) -> requests.Response:
-        """Send a request with this session's certificate verification and timeouts."""
+        """Send a request with this session's certificate verification and timeouts. A read outlasts an outage."""
         options.setdefault("verify", self.verify)  # otherwise REQUESTS_CA_BUNDLE would override it
         is_probe = str(url).endswith("/version")
         options.setdefault("timeout", (CONNECT_TIMEOUT, PROBE_TIMEOUT if is_probe else ANSWER_TIMEOUT))
-        return super().request(method, url, *arguments, **options)
+        endpoint, attempt = endpoint_of(str(url)), 0
+        while True:
+            started, attempt = time.monotonic(), attempt + 1
+            try:
+                response = super().request(method, url, *arguments, **options)
+            except _INTERRUPTIONS as error:
+                is_safe = method == "GET" or isinstance(error, requests.ConnectTimeout)
+                if not is_safe or attempt == outage.ATTEMPTS or isinstance(error, requests.exceptions.SSLError):
+                    raise
+                outage.LINK.expect([endpoint])
+                check = outage.LINK.check().result()
+                # A probe of another host times out while that host is down.
+                was_brief = endpoint in check.accepting and not (is_probe and isinstance(error, requests.ReadTimeout))
+                if not (check.was_down_since(started) or (was_brief and attempt == 1)):
+                    raise
+            else:
+                outage.LINK.responded(endpoint)
+                return response
+
+
+def endpoint_of(url: str) -> outage.Endpoint:
+    """Return the host and the port of an API URL."""
+    parts = urlsplit(url)
+    return parts.hostname or "", parts.port or 8006
 
 
 class _Adapter(HTTPAdapter):

@@ -252,7 +252,7 @@ class Engine:
         return response
 
     def _send(self, action: str, method: str, path: str, options: Mapping[str, Any]) -> requests.Response:
-        # A restart of dockerd closes pooled streams. Repeating a read is safe; repeating a write is not.
+        # A restart of dockerd or an outage closes pooled streams. Repeating a read is safe; repeating a write is not.
         attempts_left = 1 if method == "GET" else 0
         while True:
             try:

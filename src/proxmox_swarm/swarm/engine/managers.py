@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import cast
 
-from proxmox_swarm.common import manual
+from proxmox_swarm.common import manual, outage
 from proxmox_swarm.common.deadline import Clock, Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine import nodes
@@ -84,6 +84,7 @@ class Swarm:
         host keys are pinned. Raises NoManager with the reason for each manager.
         """
         targets = list(dict.fromkeys(self.managers))
+        outage.LINK.expect((target.address, target.port) for target in targets)  # or a failover would wait for the link
 
         def next_engine() -> EngineApi:
             return _search(self.access, targets, self.id, self.deadline(FAILOVER_TIMEOUT), avoid).engine
@@ -153,6 +154,8 @@ def _search(access: Access, targets: list[Target], cluster_id: str, deadline: De
 
 
 def _hint(reasons: Sequence[str], *, alone: bool) -> str:
+    if outage.LINK.is_lost:
+        return outage.HINT
     if any(reason.startswith("locked") for reason in reasons):
         return "Unlock the managers with `proxmox-swarm unlock`, then run this command again."
     if reasons and all(reason == INACTIVE for reason in reasons):
