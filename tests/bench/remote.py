@@ -104,7 +104,10 @@ class Bench:
             dockers.append(self.deploy("plain", plain))
         docker(self.swarm, "stack rm plain")
         self.costs |= {"`deploy` of one line": median(ours), "`docker stack deploy --detach=false`": median(dockers)}
-        self.costs["`up` without changes"] = median([self.measure(command("up --yes")) for _ in range(self.rounds)])
+        # Any option for Pulumi turns the inline refresh off.
+        for name, options in {"": "", ", with a separate refresh": " -- --parallel=32"}.items():
+            costs = [self.measure(command(f"up --yes{options}")) for _ in range(self.rounds)]
+            self.costs[f"`up` without changes{name}"] = median(costs)
         return median(ours).seconds / median(dockers).seconds
 
     def deploy_source(self):

@@ -214,7 +214,8 @@ AREAS = {
     **dict.fromkeys(
         ["host/presence", "components/nodes/offline", "components/nodes/offline_node", "providers/base/offline"], HOSTS
     ),
-    "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up"],
+    "host/ssh/": ["lab/nodes/test_node_unreachable", "lab/up/test_first_up", "lab/up/test_outages"],
+    "common/outage": ["lab/nodes/test_node_unreachable", "lab/nodes/test_proxmox_host_offline", "lab/up/test_outages"],
     "host/system_update": PACKAGES,
     "lab/": [*LAB, *JOURNEYS],
     **dict.fromkeys(["host/claim", "host/remote/host_claim", "swarm/membership/admission"], HOSTS),
