@@ -43,6 +43,7 @@ OWN_CLOCK = (
     "plan/drift_date.py",
     "providers/nodes/host_state.py",
     "proxmox/api/connection.py",
+    "runner/stack.py",
     "swarm/transfer/backups/on_node.py",
     "swarm/transfer/volume_move.py",
 )
