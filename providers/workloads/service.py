@@ -5,14 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
 from functools import partial
 from typing import Any, ClassVar, Generic, NotRequired, Unpack
 
 import pulumi
 from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, ReadResult, Resource, UpdateResult
 
-from proxmox_swarm.common import run_id
+from proxmox_swarm.common import cluster_time, run_id
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.providers.base import provider_run
@@ -312,7 +311,7 @@ def _apply(
     spec = waiting.deployed.spec
     held = homes.holding(spec, homes.read(waiting.engine, waiting.deadline)) if homes.is_constrained(spec) else []
     # The timestamp makes `written` differ after every change, so that `hooks.afterUp` runs each time.
-    now = datetime.now(UTC).isoformat()
+    now = cluster_time.utc().isoformat()
     deployed = {"at": now, "running": long_running, **_history(props, olds, waiting.deployed, now)}
     outputs = {**_recorded_inputs(props), "written": {**written, DEPLOYED: deployed}}
     waiting.long_running, waiting.excluded = long_running, RunOptions.of(os.environ).excluded
@@ -332,7 +331,8 @@ def _apply(
         init_failed.report(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)
         raise
     deployed.update(running=long_running or status.running > 0, outcome=deploy.outcome_of(status))
-    digests.remember(waiting.engine, spec, Deadline.after(props["timeout"]))
+    if not waiting.is_remembered:
+        digests.remember(waiting.engine, spec, Deadline.after(props["timeout"]))
     if olds is None or renew:
         service_data.warn_of_image_volumes(waiting.engine, props)
     say(props["name"], status.progress)

@@ -79,15 +79,18 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
     """Announce the data that is lost with the tasks, and a changed digest."""
     from proxmox_swarm.swarm.data import task_loss
     from proxmox_swarm.swarm.data.data_survey import Survey
+    from proxmox_swarm.swarm.services.images import has_image
 
     def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
         deadline = swarm.deadline(TIMEOUT)
-        engine = swarm.manager(deadline).engine
+        engine = swarm.for_refresh().manager(deadline).engine
         logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
-        return engine, Survey.read(engine, targets(logins.values()), swarm.access, deadline)
+        return engine, Survey.of_tasks(engine, olds["name"], targets(logins.values()), swarm.access, deadline)
 
     found = takeover.look_up({**olds, "managers": _known(news["managers"]) or olds["managers"]}, read)
-    if found and (digest := _new_digest(found[0], olds, news, repair=repair)):
+    # A digest changes only in a repair, or if the service has none.
+    may_change = found and (repair or not has_image(found[1].spec_of(olds["name"]), recorded_spec(olds, "image")))
+    if found and may_change and (digest := _new_digest(found[0], olds, news, repair=repair)):
         announce(digest)
         replaces_tasks = True
     survey = found[1] if found else Survey()
@@ -109,7 +112,8 @@ def warn_of_image_volumes(engine: EngineApi, props: Props) -> None:
 
     if props["nodes"]:
         with suppress(OperationError):
-            survey = Survey.read(engine, targets(props["nodes"]), swarm_of(props).access, Deadline.after(TIMEOUT))
+            hosts, access = targets(props["nodes"]), swarm_of(props).access
+            survey = Survey.of_tasks(engine, props["name"], hosts, access, Deadline.after(TIMEOUT))
             for mount, located in task_loss.per_task(recorded_spec(props), survey).items():
                 # A client of a database often has the server's image, and keeps its own data elsewhere.
                 is_unused = bool(lasting_data(recorded_spec(props))) and all(found.empty for found in located.values())

@@ -23,7 +23,7 @@ def announce_job(props: Props) -> None:
 
     def read(swarm: Swarm) -> list[running_jobs.RunningJob]:
         engine = swarm.manager(swarm.deadline(TIMEOUT)).engine
-        snapshot = watch_of(swarm.id).since(engine, swarm.clock.now() - TIMEOUT, swarm.clock)
+        snapshot = watch_of(swarm.id).around(engine, props["name"], swarm.clock.now() - TIMEOUT, swarm.clock)
         return [job for job in running_jobs.find(snapshot, lambda _: True) if job.name == props["name"]]
 
     known = {key: props.get(key) for key in ("mode", "labels") if not is_unknown(props.get(key))}

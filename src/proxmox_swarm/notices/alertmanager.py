@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.notices.notice import Notice
 
 PATH = "/api/v2/alerts"
@@ -15,7 +16,7 @@ ALERT_DURATION = timedelta(hours=50)
 
 def body(notice: Notice, _url: str) -> list[dict[str, Any]]:
     """Return the request body that fires or resolves the alert."""
-    now = datetime.now(UTC)
+    now = cluster_time.utc()
     return [
         {
             # Alertmanager identifies an alert by its labels, so they must not change between checks.

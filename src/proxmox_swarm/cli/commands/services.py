@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from pathlib import Path
 from typing import Annotated
 
@@ -12,6 +11,7 @@ import typer
 from proxmox_swarm.cli.options import DEFAULT_STACK, SERVICE_HELP, ChangedStackOption, StackOption, say_stderr
 from proxmox_swarm.cli.output.json_output import JsonOption
 from proxmox_swarm.cli.output.log_lines import print_logs
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.nodes.connect import run_ssh
 from proxmox_swarm.operations.stacks.logs import find_sources, parse_since
@@ -46,8 +46,10 @@ def logs_command(
     """
     if tail != "all" and not tail.isdecimal():
         raise typer.BadParameter("must be a number of lines, or all", param_hint="--tail")
-    start = 0 if since is None else parse_since(since, time.time())
+    if since is not None:
+        parse_since(since, 0)  # Refuse a wrong value before connecting.
     sources = find_sources(_declaration(stack), names, _warn)
+    start = 0 if since is None else parse_since(since, cluster_time.now())
     query = Query(sources.services, start, None if tail == "all" else int(tail), follow)
     sys.exit(print_logs(sources.read(query), timestamps=timestamps, as_json=as_json))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +13,7 @@ from proxmox_swarm.cli.options import say, say_stderr
 from proxmox_swarm.cli.output.json_output import EXIT_UNKNOWN, print_json
 from proxmox_swarm.cli.output.next_step import choice_lines, data_as_json
 from proxmox_swarm.cli.output.nodes_table import console
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import cluster_time, hints
 from proxmox_swarm.operations.stacks.status import stacks_status
 from proxmox_swarm.swarm.services.overview import ServiceOverview
 
@@ -37,7 +37,7 @@ def print_services(stack: str, project: Path, names: Sequence[str], *, as_json: 
         )
         return code
     if found:
-        console().print(_table(found, datetime.now(UTC)))
+        console().print(_table(found, cluster_time.utc()))
     for line in choice_lines((service.status for service in found), stack):
         say(line)
     for name in absent:

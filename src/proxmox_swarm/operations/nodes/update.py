@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import cluster_time, hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.host import presence, system_update
 from proxmox_swarm.host.features import glusterfs
@@ -42,7 +41,7 @@ def update(
         say(f"offline, skipped: {', '.join(offline)}")
         targets = [target for target in targets if target.node not in offline]
     for index, target in enumerate(targets):
-        if window and not window.is_open(datetime.now(UTC)):
+        if window and not window.is_open(cluster_time.utc()):
             closed = f"the update window ({window.written}) is closed"
             if index == 0:  # this is not an error, because a timer may run the command every hour
                 say(f"{closed}: nothing was updated. To update anyway, add --now")

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
-
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import cluster_time, hints
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import format_duration
 from proxmox_swarm.settings import Settings
@@ -26,7 +24,7 @@ def backup_warnings(settings: Settings, swarm: Swarm) -> tuple[str, ...]:
     now, timer = (hints.command(settings.stack, word) for word in ("backup", "backup-timer"))
     if last is None:
         return (f"{declared.schedule} backups are declared, but none was taken. Run `{timer}`, then `{now}`",)
-    age = (datetime.now(UTC) - last.taken).total_seconds()
+    age = (cluster_time.utc() - last.taken).total_seconds()
     if age <= declared.overdue_after:
         return ()
     return (

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import threading
+import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,6 +17,7 @@ import docker.errors
 import requests
 from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.common.errors import HostError, OperationError, Unreachable
 from proxmox_swarm.host.ssh.connection import PRINTS, SILENCE, Connection
 from proxmox_swarm.host.ssh.tunnel import Tunnel
@@ -25,6 +27,7 @@ from proxmox_swarm.swarm.engine.local import LocalSwarm, local_swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.object_views import Container, ImageManifest, Network, StoredFile, Volume
 from proxmox_swarm.swarm.engine.service_view import Service
+from proxmox_swarm.swarm.engine.streams import Streams
 from proxmox_swarm.swarm.engine.swarm_view import SwarmInfo
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.view import Json
@@ -35,6 +38,8 @@ REQUEST_TIMEOUT = 75
 UNLOCK_TIMEOUT = 10
 #: The manager fetches logs from the task's node, and would keep waiting for an unreachable node.
 LOG_TIMEOUT = 10
+#: A stream that has not opened after this many seconds is left to the next request, which reports the error.
+PING_TIMEOUT = 5
 DIAL = ("docker", "system", "dial-stdio")
 #: The API version that this code is written for (Docker Engine 29.10). If an engine is too old or too new to support
 #: it, the client switches to that engine's version. Do not lower it: reading a spec and writing it back with an older
@@ -45,6 +50,8 @@ API_VERSION = "1.57"
 _VERSION_MISMATCH = ("client version", "API version")
 #: Texts of the Docker CLI's error if nothing listens on the engine's socket. The CLI has started, so sudo works.
 _NOT_RUNNING = ("Cannot connect to the Docker daemon", "dial unix ")
+#: The requests that only a manager serves.
+_OF_MANAGERS = ("GET /swarm", "GET /nodes", "GET /services", "GET /tasks", "GET /configs")
 
 
 #: Concurrent streams per engine; further requests wait. Below the tunnel's limit, to leave one for the Docker CLI.
@@ -70,6 +77,7 @@ class Engine:
         self._client: docker.APIClient | None = None
         self._tunnel: Tunnel | None = None
         self._version = API_VERSION
+        self._streams = Streams[requests.Response](STREAMS, self._ping)
 
     @property
     def where(self) -> str:
@@ -121,8 +129,8 @@ class Engine:
     def tasks(self, filters: Mapping[str, list[str]]) -> list[Task]:  # noqa: D102
         return [Task(one) for one in self._list("/tasks", filters=json.dumps(dict(filters)))]
 
-    def services(self) -> list[Service]:  # noqa: D102
-        return [Service(one) for one in self._list("/services")]
+    def services(self, filters: Mapping[str, list[str]] | None = None) -> list[Service]:  # noqa: D102
+        return [Service(one) for one in self._list("/services", filters=json.dumps(dict(filters or {})))]
 
     def service(self, service_id: str) -> Service:  # noqa: D102
         return Service(self._get(f"/services/{service_id}"))
@@ -238,7 +246,7 @@ class Engine:
             "timeout": timeout,
         }
         version = self._version  # another thread may change it during this request
-        response = self._send(action, method, f"/v{version}{path}", options)
+        response = self._exchange(action, method, f"/v{version}{path}", options)
         engine_version = response.headers.get("Api-Version") or version
         if (
             response.status_code == 400
@@ -246,10 +254,23 @@ class Engine:
             and all(text in response.text for text in _VERSION_MISMATCH)
         ):
             self._version = engine_version
-            response = self._send(action, method, f"/v{engine_version}{path}", options)
+            response = self._exchange(action, method, f"/v{engine_version}{path}", options)
         if not response.ok:
             raise EngineError(response.status_code, _message(response), target=self.where, action=action)
         return response
+
+    def _ping(self) -> None:
+        client = self._connect()
+        client.get(f"{client.base_url}/_ping", timeout=PING_TIMEOUT)
+
+    def _exchange(self, action: str, method: str, path: str, options: Mapping[str, Any]) -> requests.Response:
+        def send() -> requests.Response:
+            sent, response = time.time(), self._send(action, method, path, options)
+            is_manager = response.ok and action.startswith(_OF_MANAGERS)
+            cluster_time.observe(response.headers.get("date"), sent, from_manager=is_manager)
+            return response
+
+        return self._streams.read((path, repr(options)), send) if method == "GET" else self._streams.write(send)
 
     def _send(self, action: str, method: str, path: str, options: Mapping[str, Any]) -> requests.Response:
         # A restart of dockerd or an outage closes pooled streams. Repeating a read is safe; repeating a write is not.

@@ -37,11 +37,11 @@ class Relay:
         return call
 
     def _call(self, name: str, *args: Any, **options: Any) -> Any:
-        if self._engine is None:
-            self._engine = self._next_engine()
-            self._where = self._engine.where
+        if (engine := self._engine) is None:  # A request in another thread may reset the attribute at any time.
+            engine = self._engine = self._next_engine()
+            self._where = engine.where
         try:
-            return getattr(self._engine, name)(*args, **options)
+            return getattr(engine, name)(*args, **options)
         except HostError as error:
             self._engine = None
             raise NoManager(error.action, target=error.target, cause=error.cause, hint=error.hint) from error

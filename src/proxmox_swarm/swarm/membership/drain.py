@@ -7,7 +7,7 @@ consists of such services.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from proxmox_swarm.common.deadline import Deadline
@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.engine.lock import cluster_lock
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import retry_until
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope, Snapshot
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.engine.tasks import unfinished_tasks
 from proxmox_swarm.swarm.membership.drain_forecast import Affected, forecast
@@ -120,22 +120,27 @@ def _undo(engine: EngineApi, before: Node, marked: Node, healthy: set[str], dead
         await_services(engine, healthy, before, deadline)
 
 
-def _service_health(engine: EngineApi, deadline: Deadline) -> tuple[tuple[ServiceStatus, ...], Snapshot]:
-    snapshot = retry_until(lambda: Snapshot.read(engine), deadline)
+def _service_health(
+    engine: EngineApi, deadline: Deadline, scope: Scope = EVERYTHING
+) -> tuple[tuple[ServiceStatus, ...], Snapshot]:
+    snapshot = retry_until(lambda: Snapshot.read(engine, scope), deadline)
     return health.compute_statuses(snapshot.services, snapshot.tasks, snapshot.nodes), snapshot
 
 
 def _await_starts(engine: EngineApi, node_id: str, where: object, deadline: Deadline) -> None:
     remaining: list[ServiceStatus] = []
+    awaited: list[str] = []
+
+    def is_quiet(scope: Scope) -> bool:
+        statuses, _ = _service_health(engine, deadline, scope)
+        remaining[:] = [service for service in statuses if service.starting - {node_id}]
+        may_be_scheduled = deadline.seconds - deadline.left < SCHEDULING_DELAY
+        awaited[:] = [one.service_id for one in statuses if one in remaining or (may_be_scheduled and not one.healthy)]
+        return not awaited
 
     def started() -> bool | None:
-        statuses, _ = _service_health(engine, deadline)
-        remaining[:] = [service for service in statuses if service.starting - {node_id}]
-        if not remaining and (
-            all(service.healthy for service in statuses) or deadline.seconds - deadline.left >= SCHEDULING_DELAY
-        ):
-            return True
-        return None
+        """Poll only the awaited services, and look at all again when those have started."""
+        return ((not awaited or is_quiet(Scope.of(*awaited))) and is_quiet(EVERYTHING)) or None
 
     if deadline.poll(started, 0.5) is None:
         raise DrainTimeout(
@@ -189,10 +194,13 @@ def await_services(engine: EngineApi, healthy: set[str], where: object, deadline
     """Wait until these services are healthy, or have no node to run on. Raises DrainTimeout."""
     remaining: list[ServiceStatus] = []
 
+    def have_recovered(ids: Iterable[str]) -> bool:
+        statuses, _ = _service_health(engine, deadline, Scope.of(*ids))
+        remaining[:] = [s for s in statuses if not (s.healthy or s.unschedulable)]
+        return not remaining
+
     def recovered() -> bool | None:
-        statuses, _ = _service_health(engine, deadline)
-        remaining[:] = [s for s in statuses if s.service_id in healthy and not (s.healthy or s.unschedulable)]
-        return not remaining or None
+        return ((not remaining or have_recovered(s.service_id for s in remaining)) and have_recovered(healthy)) or None
 
     if deadline.poll(recovered, 0.5) is None:
         raise DrainTimeout(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.engine.api import EngineApi
@@ -92,7 +92,7 @@ def describe(target: Target, cluster_id: str, packed: Packed, node: Node | None,
         address=target.address,
         node_id=packed.position.node_id if packed.position else "",
         engine=node.engine_version if node else "",
-        taken=datetime.now(UTC).isoformat(timespec="seconds"),
+        taken=cluster_time.utc().isoformat(timespec="seconds"),
         commit=packed.position.commit if packed.position else 0,
         autolock=packed.locked,
         contents=contents,

@@ -11,8 +11,8 @@ import hashlib
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
-from datetime import UTC, datetime
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import HostError
 from proxmox_swarm.host.target import Target
@@ -100,7 +100,7 @@ def save(
     if len(archive) > MAX_SIZE:
         cause = f"the swarm's Raft state is {len(archive) >> 20} MiB, and at most {MAX_SIZE >> 20} MiB can be saved"
         raise _refused(target, cause, ADD_MANAGERS)
-    return Copy(archive, datetime.now(UTC).isoformat(timespec="seconds"), running)
+    return Copy(archive, cluster_time.utc().isoformat(timespec="seconds"), running)
 
 
 def is_waiting(target: Target, *, files: StateFiles = SSH_FILES) -> bool:

@@ -20,7 +20,7 @@ from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.parallel import map_parallel
 from proxmox_swarm.swarm.engine.retry import retry_until
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.snapshot import Scope, Snapshot
 from proxmox_swarm.swarm.objects.placement import may_run
 from proxmox_swarm.swarm.services import previous_version
 from proxmox_swarm.swarm.services.images import BUILT, is_built
@@ -78,11 +78,14 @@ class Copies:
         """Wait a while for the live services with these images. Their tasks were rejected while a node lacked one."""
 
         def recovered() -> bool | None:
-            now = retry_until(lambda: Snapshot.read(self._engine), self._swarm.deadline(MANAGER_TIMEOUT))
-            users = [service for service in now.services if service.spec.image in images and not service.spec.is_job]
-            return all(s.healthy or s.unschedulable for s in compute_statuses(users, now.tasks, now.nodes)) or None
+            now = retry_until(lambda: Snapshot.read(self._engine, users), self._swarm.deadline(MANAGER_TIMEOUT))
+            return (
+                all(s.healthy or s.unschedulable for s in compute_statuses(now.services, now.tasks, now.nodes)) or None
+            )
 
         if images:
+            listed = retry_until(self._engine.services, self._swarm.deadline(MANAGER_TIMEOUT))
+            users = Scope.of(*(one.id for one in listed if one.spec.image in images and not one.spec.is_job))
             self._swarm.deadline(RECOVERY_TIMEOUT).poll(recovered, 0.5)
 
     def restore_previous(self, stack: str) -> None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import itertools
 import re
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import unquote
 
+from proxmox_swarm.common import cluster_time
 from proxmox_swarm.common.plural import format_duration
 from proxmox_swarm.swarm.data import volume_names
 from proxmox_swarm.swarm.transfer.volume_data import format_size
@@ -53,7 +53,7 @@ class Backup:
     @property
     def age(self) -> str:
         """The age, such as ``3 hours ago``."""
-        return f"{format_duration(max(0.0, time.time() - self.time))} ago"
+        return f"{format_duration(max(0.0, cluster_time.now() - self.time))} ago"
 
     def __str__(self) -> str:
         content = f"{'a dump' if self.dump else 'files'}{f', {format_size(self.size)}' if self.size else ''}"

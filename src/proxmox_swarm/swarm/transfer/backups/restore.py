@@ -183,7 +183,7 @@ def _wait_for_exit(cluster: Cluster, services: Sequence[Service]) -> list[str]:
     running: set[str] = set()
 
     def have_exited() -> bool | None:
-        now = cluster.snapshot()
+        now = cluster.snapshot(services)
         used = {task.node_id for one in services for task in (*cluster.before.tasks_of(one), *now.tasks_of(one))}
         hosts = [host for name, node in cluster.nodes.items() if node.id in used and (host := cluster.responding(name))]
         answers = locations.ask_each(hosts, lambda host: cluster.access.engine(host).running_containers())

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import difflib
 import re
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from proxmox_swarm.common import hints, manual
+from proxmox_swarm.common import cluster_time, hints, manual
 from proxmox_swarm.swarm.data import mounts
 from proxmox_swarm.swarm.data.home_choice import lasting_data
 from proxmox_swarm.swarm.data.homes import Home
@@ -176,7 +175,7 @@ def _choose(cluster: Cluster, request: Restore, home: Home, backups: Sequence[Ba
     """Return the backup of a home's data. Raises SwarmError if none matches, or if the user must choose."""
     found = catalog.without_superseded(_matching(request, home.key, backups), home.node)
     found = _of_one_copy(request, home, found)
-    if request.at or not (earlier := catalog.before_empty_start(found, time.time())):
+    if request.at or not (earlier := catalog.before_empty_start(found, cluster_time.now())):
         return found[-1]
     before, after = found[: found.index(earlier) + 1], found[found.index(earlier) + 1 :]
     # After more than a day, the new data may be the data that the user wants.
@@ -195,7 +194,7 @@ def _matching(request: Restore, key: str, backups: Sequence[Backup]) -> list[Bac
     if _is_id(request.at):
         found = [one for one in found if one.id.startswith(request.at)]
     elif request.at:
-        if (until := catalog.parse_time(request.at, time.time())) is None:
+        if (until := catalog.parse_time(request.at, cluster_time.now())) is None:
             hint = "Use a form such as 2026-01-31, 2026-01-31T14:00 (UTC) or 2d, or the ID of a backup."
             raise request.error(f"--at {request.at} is not a time", hint)
         found = [one for one in found if one.time <= until]

@@ -8,12 +8,11 @@ would run it, so its record is a label of the swarm.
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
-from proxmox_swarm.common import hints
+from proxmox_swarm.common import cluster_time, hints
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.data.home_choice import needing_home
@@ -54,7 +53,7 @@ def _note(name: str, command: str) -> str:
 def _still_shown(swarm: SwarmInfo, snapshot: Snapshot) -> Iterator[Service]:
     for job in snapshot.services:
         run, _, end = swarm.labels.get(_SHOWN + job.id, "").partition(" ")
-        if end.isdecimal() and time.time() < int(end) and run == str(job_choice.completed_at(snapshot, job)):
+        if end.isdecimal() and cluster_time.now() < int(end) and run == str(job_choice.completed_at(snapshot, job)):
             yield job
 
 
@@ -63,7 +62,7 @@ def record(cluster: Cluster, jobs: Jobs) -> None:
     for job in jobs.run:
         retry_until(partial(_halt, cluster, job), cluster.limit)
     if jobs.shown:
-        swarm, end = retry_until(cluster.engine.swarm_inspect, cluster.limit), int(time.time()) + NOTE_SECONDS
+        swarm, end = retry_until(cluster.engine.swarm_inspect, cluster.limit), int(cluster_time.now()) + NOTE_SECONDS
         outdated = swarm_labels.records(swarm, _SHOWN).keys() - {
             _SHOWN + j.id for j in _still_shown(swarm, cluster.before)
         }

@@ -16,8 +16,8 @@ from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.engine.node_view import Node
 from proxmox_swarm.swarm.engine.retry import LEADER_TIMEOUT, retry_until
-from proxmox_swarm.swarm.engine.service_view import ServiceSpec
-from proxmox_swarm.swarm.engine.snapshot import Snapshot
+from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
+from proxmox_swarm.swarm.engine.snapshot import EVERYTHING, Scope, Snapshot
 
 Mode = Literal["copy", "empty", "existing"]
 #: The default number of seconds that the services may take to start.
@@ -76,9 +76,10 @@ class Cluster:
         """A new deadline for one request to the managers."""
         return self.swarm.deadline(LEADER_TIMEOUT)
 
-    def snapshot(self) -> Snapshot:
-        """Return the current services, tasks and nodes. Raises EngineError, NoManager."""
-        return retry_until(lambda: Snapshot.read(self.engine), self.limit)
+    def snapshot(self, only: Sequence[Service] | None = None) -> Snapshot:
+        """Return the current services, or ``only`` these, with tasks and nodes. Raises EngineError, NoManager."""
+        scope = EVERYTHING if only is None else Scope.of(*(service.id for service in only))
+        return retry_until(lambda: Snapshot.read(self.engine, scope), self.limit)
 
     def host(self, name: str) -> Target:
         """Return the SSH target of a deployed node."""

@@ -108,7 +108,7 @@ def stop(cluster: Cluster, services: Sequence[Service], group: Sequence[Home]) -
             force_update(cluster.engine, service.id, cluster.limit)
 
     def have_stopped() -> bool | None:
-        now = cluster.snapshot()
+        now = cluster.snapshot(services)
         placed = any(t.node_id and t.desired_state == "running" for s in services for t in live_tasks(now, s))
         return not (placed or containers(cluster, group, {home.node for home in group})) or None
 
@@ -120,7 +120,7 @@ def finish_stopping(cluster: Cluster, services: Sequence[Service], group: Sequen
     """Wait for the containers of rejected tasks to exit. Swarm would start their successors beside them."""
 
     def have_exited() -> bool | None:
-        now = cluster.snapshot()
+        now = cluster.snapshot(services)
         stopping = {one.name for one in services if not any(task.node_id for task in live_tasks(now, one))}
         return stopping.isdisjoint(containers(cluster, group, {home.node for home in group}).values()) or None
 
@@ -139,7 +139,7 @@ def create_tasks(cluster: Cluster, services: Sequence[Service]) -> None:
     """Give each service a task that starts once its home has the label, if its restart policy does not do so soon."""
 
     def without_task() -> list[Service]:
-        now, found = cluster.snapshot(), []
+        now, found = cluster.snapshot(services), []
         for service in services:
             # A scheduled service that already has a node keeps its schedule.
             spec, tasks = service.spec, live_tasks(now, service)
@@ -162,11 +162,11 @@ def wait(cluster: Cluster, services: Sequence[Service], node: str, timeout: floa
     ``Convergence`` cannot be used here: it judges a service's last update, which may have been rolled back long ago.
     """
     deadline, ids = cluster.swarm.deadline(timeout), {service.id for service in services}
-    earlier = {task.id for task in cluster.snapshot().tasks if task.has_ended}
+    earlier = {task.id for task in cluster.snapshot(services).tasks if task.has_ended}
     failures: dict[str, set[str]] = {service_id: set() for service_id in ids}
     steady = cluster.swarm.deadline(MONITOR + POLL)
     while ids:
-        now = cluster.snapshot()
+        now = cluster.snapshot(services)
         current = [service.without_update() for service in now.services if service.id in ids]
         for service in current:
             failures[service.id] |= {t.id for t in now.tasks_of(service) if health.has_failed(service, t)} - earlier
