@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from importlib import resources
@@ -26,6 +27,7 @@ ARGV = (
 CONNECT_TIMEOUT = 20.0
 REMOTE = "proxmox_swarm.host.remote"
 SHARED = f"{REMOTE}.shared"
+_SHARED_IMPORT = re.compile(rf"{re.escape(SHARED)}(\.\w+| import \([^)]*| import .*)")
 #: Lets a program import ``sources`` {module: text} as if they were installed.
 IMPORTER = """
 import sys
@@ -48,12 +50,17 @@ sys.meta_path.insert(0, Importer())
 
 @cache
 def definitions(name: str) -> str:
-    """Return the source of a remote program as one string, including the shared modules if it imports any."""
+    """Return the source of a remote program as one string, including the shared modules that it imports."""
     source = resources.files(REMOTE).joinpath(f"{name}.py").read_text()
     if SHARED not in source:
         return source
-    files = [file for file in resources.files(SHARED).iterdir() if file.name.endswith(".py")]
-    sources = {f"{SHARED}.{file.name.removesuffix('.py')}": file.read_text() for file in files}
+    shared = {file.name.removesuffix(".py"): file for file in resources.files(SHARED).iterdir() if file.is_file()}
+    sources, todo = {}, [source]
+    while todo:
+        imports = " ".join(_SHARED_IMPORT.findall(todo.pop()))
+        for module in sorted(shared.keys() & re.findall(r"\w+", imports)):
+            todo.append(text := shared.pop(module).read_text())
+            sources[f"{SHARED}.{module}"] = text
     # The program is compiled separately, because `from __future__` must be its first statement.
     return f"exec({IMPORTER!r}, {{'sources': {sources!r}}})\nexec(compile({source!r}, {name!r}, 'exec'))"
 
@@ -109,12 +116,13 @@ def run_with_output_of(
     *,
     what: str,
     passed: Callable[[int], None],
+    say: Callable[[str], None],
 ) -> Any:
     """Run a remote program as root, like :func:`run_script`, and pipe the output of a command on ``source`` into it.
 
-    The command also runs as root. Its output is streamed through this process and never stored, so it can have any size.
-    ``passed`` is called with the size of each chunk. Raises CommandFailed if either side fails, CommandTimeout if the
-    transfer stalls, and Unreachable.
+    The command also runs as root. Its output is never stored, so it can have any size. ``passed`` and ``say`` are those of
+    :func:`proxmox_swarm.host.ssh.pipe.pipe`. Raises CommandFailed if either side fails, CommandTimeout if the transfer
+    stalls, and Unreachable.
     """
     from proxmox_swarm.host.ssh.pipe import pipe
 
@@ -124,6 +132,7 @@ def run_with_output_of(
         (connection.target, receiver),
         payload(name, args),
         passed,
+        say=say,
     )
     if sent[0] > 0:  # report the sender first: the receiver may have failed only because its input was incomplete
         error = sent[1].decode(errors="replace").strip() or f"exit code {sent[0]}"

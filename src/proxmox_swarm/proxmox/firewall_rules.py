@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_network
 
+from proxmox_swarm.host.features.firewall_rules import TRANSFER_RANGE
 from proxmox_swarm.host.features.glusterfs import PORTS
 
 #: The comment of our rules, and the name of each VM's IP set with the nodes' addresses.
@@ -22,7 +23,14 @@ OPTIONS: Mapping[str, str] = {
 Rule = dict[str, str]
 
 
-def rules(opened: Mapping[str, Sequence[str]], *, data_path_port: int, shared_address: bool, files: bool) -> list[Rule]:
+def rules(
+    opened: Mapping[str, Sequence[str]],
+    *,
+    data_path_port: int,
+    shared_address: bool,
+    files: bool,
+    transfers: bool = False,
+) -> list[Rule]:
     """Return the rules for incoming traffic. All are ACCEPT rules, so their order does not matter."""
     protocols = ["icmp", "esp", *(["vrrp"] if shared_address else [])]
     among_nodes = [
@@ -32,6 +40,7 @@ def rules(opened: Mapping[str, Sequence[str]], *, data_path_port: int, shared_ad
         {"proto": "udp", "dport": "7946"},
         {"proto": "udp", "dport": str(data_path_port)},
         *({"proto": "tcp", "dport": ports} for ports in PORTS if files),
+        *([{"proto": "tcp", "dport": TRANSFER_RANGE}] if transfers else []),
     ]
     matches = [
         *({**match, "source": f"+guest/{MANAGED_NAME}"} for match in among_nodes),

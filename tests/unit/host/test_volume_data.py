@@ -1,4 +1,4 @@
-"""Volume data is copied unchanged between hosts through this process. Uses real tar and temporary folders."""
+"""Volume data is copied unchanged between hosts, also if a connection breaks. Uses real tar and temporary folders."""
 
 from __future__ import annotations
 
@@ -7,17 +7,24 @@ import os
 import shutil
 import socket
 import subprocess
-from collections.abc import Iterator
+import sys
+import time
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.errors import CommandFailed, HostError
+from proxmox_swarm.common.errors import CommandFailed, Unreachable
+from proxmox_swarm.host import repeat, script
 from proxmox_swarm.host.remote import volume_data as remote
+from proxmox_swarm.host.ssh import direct_pipe
+from proxmox_swarm.host.ssh.connection import Connection
+from proxmox_swarm.swarm.transfer import meter, volume_data
 from proxmox_swarm.swarm.transfer.volume_data import SSH_DATA, DataPath
 from tests import golden
 from tests.unit.host.ssh_server import Server
+from tests.unit.host.transfer_ports import transfer_ports, use_this_python  # noqa: F401
 
 #: A fake docker: logs its calls, lists the containers that the test sets, and resets the folder's mode like dockerd.
 DOCKER = """#!/bin/sh
@@ -32,7 +39,7 @@ class HostPair:
     """Two hosts, each with a folder of volumes."""
 
     def __init__(self, tmp_path: Path, server: Server, other: Server) -> None:
-        self.servers = (server, other)
+        self.servers, self.said = (server, other), list[str]()
         self.source, self.target = (self._host(tmp_path, host, name) for name, host in (("a", server), ("b", other)))
         self.log, self.users = tmp_path / "b.log", tmp_path / "b.users"
 
@@ -58,7 +65,7 @@ class HostPair:
         return Path(f"{self.destination.parent}{remote.STAGING_SUFFIX}")
 
     def copy(self) -> None:
-        SSH_DATA.copy(self.source.node, SSH_DATA.measure(self.source), self.target, lambda size: None)
+        SSH_DATA.copy(self.source.node, SSH_DATA.measure(self.source), self.target, self.said.append)
 
     def place(self, aside: str = "", **labels: str) -> bool:
         return SSH_DATA.place(self.target, SSH_DATA.measure(self.source, contents=True).sha256, labels, aside)
@@ -68,11 +75,12 @@ class HostPair:
 
 
 @pytest.fixture
-def hosts(tmp_path: Path, server: Server, client_key: Path) -> Iterator[HostPair]:
+def hosts(tmp_path: Path, server: Server, client_key: Path, transfer_ports: list[int]) -> Iterator[HostPair]:  # noqa: F811
     folder = tmp_path / "other"
     folder.mkdir()
     other = Server(folder, client_key)
     hosts = HostPair(tmp_path, server, other)
+    use_this_python(server, other)
     fill(hosts.data)
     yield hosts
     other.stop()
@@ -146,16 +154,6 @@ def test_any_change_of_content_or_metadata_changes_the_checksum(hosts: HostPair,
 
 
 def test_a_partial_copy_is_not_placed_and_the_next_copy_starts_from_scratch(hosts: HostPair) -> None:
-    parts = []
-
-    def disconnect(size: int) -> None:
-        parts.append(size)
-        hosts.servers[0].break_connections()
-
-    with pytest.raises(HostError):
-        SSH_DATA.copy(hosts.source.node, SSH_DATA.measure(hosts.source), hosts.target, disconnect)
-    assert parts
-    assert not hosts.destination.exists()
     (hosts.staging / remote.DATA).mkdir(parents=True, exist_ok=True)
     (hosts.staging / remote.DATA / "left over").touch()
     assert not hosts.place(), "it differs from that of the other node"
@@ -163,6 +161,126 @@ def test_a_partial_copy_is_not_placed_and_the_next_copy_starts_from_scratch(host
     hosts.copy()
     assert hosts.place()
     assert not (hosts.destination / "left over").exists()
+
+
+def wait_for(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + 30
+    while not condition():
+        assert time.monotonic() < end
+        time.sleep(0.02)
+
+
+def test_a_copy_reports_its_progress_and_starts_again_after_a_broken_connection(
+    hosts: HostPair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The server leaves the first attempt running, as sshd does while it has not noticed a cut link."""
+    monkeypatch.setattr(meter, "SHORTEST", 0.0)
+    monkeypatch.setattr(direct_pipe, "LEASE", 2.0)
+    once = '#!/bin/sh\nmkdir once || exec /bin/tar "$@"\n/bin/tar "$@" | head -c 2000000; cat\n'
+    hosts.servers[0].program("tar", once)
+
+    def say(line: str) -> None:
+        if not hosts.said:
+            for server in hosts.servers:
+                server.break_connections()
+        hosts.said.append(line)
+
+    SSH_DATA.copy(hosts.source.node, SSH_DATA.measure(hosts.source), hosts.target, say)
+    assert golden.mentions(hosts.said[0], "shop_data", "b", "MiB")
+    assert hosts.servers[1].logins == 2 and not hosts.destination.exists()
+    assert hosts.place()
+
+
+@pytest.mark.parametrize("previous", ["old", ""])
+@pytest.mark.parametrize("operation", ["place", "install", "empty"])
+def test_an_operation_whose_answer_was_lost_is_repeated_and_keeps_the_previous_data(
+    hosts: HostPair, monkeypatch: pytest.MonkeyPatch, operation: str, previous: str
+) -> None:
+    lost = []
+
+    def run_here(_host: Connection, _name: str, args: dict[str, object], **_: object) -> object:
+        result = remote.main(args)
+        if args["do"] == operation and not lost:
+            lost.append(result)
+            raise Unreachable("connecting by SSH")
+        return result
+
+    monkeypatch.setattr(volume_data, "run_script", run_here)
+    monkeypatch.setattr(remote, "begin_install", lambda _: None)
+    monkeypatch.setattr(os, "sync", lambda: None)
+    hosts.bind(hosts.data, hosts.data.parent / "file")
+    hosts.destination.write_text(previous)
+    owner, kept = SSH_DATA.measure(hosts.target).owner, Path(f"{hosts.destination}.kept")
+    if operation == "empty":
+        SSH_DATA.empty(hosts.target, owner, ".kept")
+    else:
+        (staged := Path(SSH_DATA.stage(hosts.target, owner))).write_text("new")
+        if operation == "place":
+            assert SSH_DATA.place(hosts.target, remote.measure(staged, contents=True)["sha256"], {}, ".kept")
+        else:
+            assert SSH_DATA.install(hosts.target, {}, ".kept") == bool(previous)
+    assert lost and hosts.destination.read_text() == ("" if operation == "empty" else "new")
+    assert (kept.read_text() if kept.exists() else "") == previous
+
+
+def start(name: str, args: dict[str, object], prefix: str = "") -> subprocess.Popen[bytes]:
+    """Start a remote program here, after the statements in ``prefix``. Its stdin stays open."""
+    program = f"{script.definitions(name)}\n{prefix}\nmain({args!r})"
+    return subprocess.Popen(
+        [sys.executable, "-I", "-S", "-c", program], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL
+    )
+
+
+def test_operations_that_wait_for_the_lock_run_in_the_order_of_their_arrival(tmp_path: Path) -> None:
+    def waiting() -> set[str]:
+        return {line.split()[5] for line in Path("/proc/locks").read_text().splitlines() if "->" in line}
+
+    log, args = tmp_path / "log", {"do": "stage", "path": str(tmp_path / "db"), "volume": "", "owner": []}
+    with ExitStack() as running, remote.transfer_lock(tmp_path, 10):
+        for number in range(4):
+            record = f"stage_empty = lambda *_: print({number}, file=open({str(log)!r}, 'a'), flush=True)"
+            pid = str(running.enter_context(start("volume_data", args, record)).pid)
+            wait_for(lambda: pid in waiting())  # noqa: B023
+        with start("volume_data", args | {"wait": 0.1}) as impatient:
+            assert impatient.wait() == 1
+    assert log.read_text().split() == ["0", "1", "2", "3"]
+
+
+def test_a_receiver_that_gives_up_keeps_the_lock_until_tar_has_exited(tmp_path: Path) -> None:
+    args = {"do": "receive", "path": str(tmp_path / "db"), "volume": "", "member": "."}
+    slow = f"RECEIVE_TIMEOUT, TAR = 1, ['sh', '-c', 'cat; sleep 0.3; touch {tmp_path}/exited']"
+    with start("volume_data", args, slow) as receiver:
+        assert receiver.wait() == 1 and (tmp_path / "exited").exists()
+
+
+def test_a_download_that_has_lost_its_connection_ends_before_its_folder_is_used_again(tmp_path: Path) -> None:
+    args = {"do": "stage", "path": str(tmp_path / "db"), "volume": "", "owner": [0o40700, os.getuid(), os.getgid()]}
+    staged = Path(remote.main(args)["path"])
+    download = ["sh", "-c", 'cat; sleep 0.2; touch "$0/late"', str(staged)]
+    with start("command_lines", {"argv": download, "fills": str(staged.parent)}) as orphan:
+        wait_for(lambda: len(list(staged.parent.iterdir())) == 2)
+        remote.main(args)
+        assert orphan.wait(5) == 0 and not list(staged.iterdir())
+
+
+def test_a_step_is_not_repeated_without_end_nor_for_a_host_that_stays_away(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    said: list[str] = []
+
+    def step() -> None:
+        attempts.append(None)
+        raise Unreachable("connecting by SSH", target="n1", cause="Connection reset by peer")
+
+    monkeypatch.setattr(repeat, "OUTAGE_TIMEOUT", 0.0)
+    for host, expected in ((server.target(), repeat.ATTEMPTS), (server.target(user="away"), 1)):
+        attempts: list[None] = []
+        with pytest.raises(Unreachable):
+            repeat.repeated(step, [host], "copying db", said.append)
+        assert len(attempts) == expected
+        server.stop()
+    server.start()
+    golden.check(said[0], "db", "n1")
 
 
 def test_existing_data_is_replaced_only_when_the_copy_is_placed(hosts: HostPair) -> None:

@@ -52,7 +52,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
 
 @pytest.mark.parametrize("more", [False, True])
 def test_the_vm_firewall_rules_match_the_node_firewall_rules(more: bool) -> None:
-    keys: dict[str, Any] = {"data_path_port": 4790, "shared_address": more, "files": more}
+    keys: dict[str, Any] = {"data_path_port": 4790, "shared_address": more, "files": more, "transfers": more}
     text = (
         "".join(on_node.rules(OPEN, [], **keys).values()).replace("--icmpv6", "--icmp").replace("icmpv6", "ipv6-icmp")
     )

@@ -22,6 +22,9 @@ INTERNAL_INTERFACES = ("lo", "docker+", "br-+")
 #: The name of the xt_recent list of nodes that are joining or leaving. They count as swarm nodes for an hour.
 GUESTS = "proxmox-swarm"
 HOUR = 3600
+#: The TCP ports on which a node waits for the data of another node. Each is in use only until that node has connected.
+TRANSFER_PORTS = range(7950, 7958)
+TRANSFER_RANGE = f"{TRANSFER_PORTS[0]}:{TRANSFER_PORTS[-1]}"
 #: The prefix of the kernel log line for a dropped packet.
 LOG_PREFIX = "proxmox-swarm drops "
 
@@ -33,17 +36,19 @@ def rules(
     data_path_port: int,
     shared_address: bool,
     files: bool = False,
+    transfers: bool = False,
 ) -> dict[str, str]:
     """Return the rule sets for iptables and ip6tables, by program name.
 
     ``opened`` maps each port (``80/tcp``, ``ping``) to the subnets that may reach it, and ``nodes`` are the addresses of
     the swarm's nodes. Both are sorted, because Pulumi passes mappings in any order. With ``files``, the nodes may also
-    reach the GlusterFS ports.
+    reach the GlusterFS ports, and with ``transfers`` the ``TRANSFER_PORTS``.
     """
     # Port 2377 is open on workers too: nothing listens on it there, and a role change then needs no new rules.
     ports = ["icmp", "esp", *(["vrrp"] if shared_address else [])]
     ports += ["tcp --dport 2377", "tcp --dport 7946", "udp --dport 7946", f"udp --dport {data_path_port}"]
     ports += [f"tcp --dport {port}" for port in PORTS if files]
+    ports += [f"tcp --dport {TRANSFER_RANGE}"] if transfers else []
     swarm = [
         *(f"-A {CHAIN} -s {address} -g {NODES}" for address in sorted(nodes)),
         f"-A {CHAIN} -m recent --name {GUESTS} --rcheck --seconds {HOUR} -g {NODES}",

@@ -10,7 +10,9 @@
   checked, as an earlier run may have installed it. ``labels`` apply if the volume is new. Result: ``placed``.
 - ``empty``: install an empty folder or file that has the mode, user and group in ``owner``.
 - ``stage``: only create that folder in the staging directory. Result: its ``path``.
-- ``install``: install the staged copy without a check. Result: ``kept``, whether there was previous data.
+- ``identify``. Result: the ``inode`` of the staged copy, or None.
+- ``install``: install the staged copy without a check, unless the data has that ``inode`` already. Result: ``kept``,
+  whether there was previous data.
 - ``clear``: remove the staging directory.
 
 The previous data is kept under its name plus the suffix ``aside``, and is deleted if that is "". For a volume on a block
@@ -18,6 +20,9 @@ device, ``measure`` and ``install`` also get ``device``, the arguments of ``moun
 
 A service starts with whatever its volume contains, and creates an empty volume if there is none. The staging directory is
 therefore renamed only when all data is on disk; an interrupted copy never appears under the volume's name.
+
+An operation outlives a broken connection, and each one can be repeated. The repeat queues behind it for the same lock, for
+up to ``wait`` seconds.
 """
 
 from __future__ import annotations
@@ -38,31 +43,38 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import claims
 from proxmox_swarm.host.remote.shared.commands import must, run
-from proxmox_swarm.host.remote.shared.polling import attempts
 
 DATA = "_data"
 #: The suffix that turns a volume's name into the name of its staging directory.
 STAGING_SUFFIX = ".proxmox-swarm-arriving"
 #: Seconds without data after which the sender counts as disconnected. The lock is released soon after.
 RECEIVE_TIMEOUT = 60
-LOCK_TIMEOUT = 90.0
+LOCK_TIMEOUT = 90
 BLOCK = 1 << 20
 ZEROS = bytes(BLOCK)
 TAR = ("tar", "--extract", "--preserve-permissions", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*")
 
 
 @contextlib.contextmanager
-def transfer_lock(root: Path) -> Iterator[None]:
-    """Lock the directory that receives the data, so that it receives only one copy at a time."""
+def transfer_lock(root: Path, timeout: float) -> Iterator[None]:
+    """Lock the directory that receives the data, so that it receives only one copy at a time.
+
+    The call blocks instead of polling, because Linux then serves the waiting processes in order (fs/locks.c,
+    __locks_insert_block). An operation that has lost its connection therefore cannot run after its repeat.
+    """
+
+    def give_up(*_: object) -> None:
+        raise SystemExit("another volume is being copied to this node: wait for it to finish")
+
     handle = os.open(root, os.O_RDONLY)
     try:
-        for _ in attempts(LOCK_TIMEOUT, 0.5):
-            with suppress(BlockingIOError):
-                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-        else:
-            raise SystemExit("another volume is being copied to this node: wait for it to finish")
+        previous = signal.signal(signal.SIGALRM, give_up)
+        remaining = signal.setitimer(signal.ITIMER_REAL, timeout)
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        signal.setitimer(signal.ITIMER_REAL, *remaining)
+        signal.signal(signal.SIGALRM, previous)
         yield
     finally:
         os.close(handle)
@@ -160,6 +172,7 @@ def docker(*argv: str) -> str:
 def clear(staged: Path) -> None:
     """Remove the staging directory, which contains received data or the data that was replaced."""
     if staged.exists():
+        claims.revoke(staged)
         shutil.rmtree(staged)
 
 
@@ -175,8 +188,10 @@ def receive(staged: Path, member: str) -> None:
     extracted = staged / "extracted"
     extracted.mkdir()
     signal.signal(signal.SIGALRM, on_timeout)
-    with tempfile.TemporaryFile() as stderr:
-        tar = subprocess.Popen(TAR, cwd=extracted, stdin=subprocess.PIPE, stderr=stderr)
+    with contextlib.ExitStack() as stack:
+        stderr = stack.enter_context(tempfile.TemporaryFile())
+        # Also after a timeout, tar must have exited before the lock lets the next copy use the same directory.
+        tar = stack.enter_context(subprocess.Popen(TAR, cwd=extracted, stdin=subprocess.PIPE, stderr=stderr))
         incoming: Any = sys.stdin.buffer
         outgoing: Any = tar.stdin
         with contextlib.suppress(BrokenPipeError), outgoing as archive:
@@ -227,9 +242,22 @@ def move_away(data: Path, to: Path) -> None:
     must("mv", "--no-target-directory", str(data), str(to), timeout=None)
 
 
+def kept_as(data: Path, volume: str, suffix: str) -> Path:
+    """Return the path at which previous data is kept."""
+    return Path(f"{data.parent}{suffix}", DATA) if volume else Path(f"{data}{suffix}")
+
+
+def inode(path: Path) -> list[int] | None:
+    """Return the device and the inode of a path, which a rename keeps, or None if it is missing."""
+    with suppress(FileNotFoundError):
+        found = path.lstat()
+        return [found.st_dev, found.st_ino]
+    return None
+
+
 def set_aside(data: Path, volume: str, suffix: str) -> None:
     """Rename a path, or make a volume's data a new volume. That volume has no labels, so no Docker stack deletes it."""
-    kept = Path(f"{data.parent}{suffix}", DATA) if volume else Path(f"{data}{suffix}")
+    kept = kept_as(data, volume, suffix)
     if os.path.lexists(kept):
         raise SystemExit(f"cannot keep the previous data as {kept}, which already exists")
     kept.parent.mkdir(mode=0o701, exist_ok=True)
@@ -307,10 +335,12 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
         return {**beside, "free": max(0, beside["free"] - measure(data, contents=False)["used"])}
     if do == "measure":
         return describe(data.resolve(), staged, contents=args["contents"])
+    if do == "identify":
+        return {"inode": inode(staged / DATA)}
     if do == "clear" and not staged.exists():
         return {}
     staged.parent.mkdir(parents=True, exist_ok=True)
-    with transfer_lock(staged.parent):
+    with transfer_lock(staged.parent, args.get("wait", LOCK_TIMEOUT)):
         if do == "receive":
             receive(staged, args["member"])
         elif do == "clear":
@@ -322,6 +352,9 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
             stage_empty(staged, args["owner"])
             return {"path": str((staged / DATA).resolve())}
         elif do == "install":
+            if args.get("inode") and args["inode"] == inode(data) and not (staged / DATA).exists():
+                install(staged, data, volume, args["aside"], args["labels"])  # only the steps after the rename
+                return {"kept": bool(args["aside"]) and os.path.lexists(kept_as(data, volume, args["aside"]))}
             if not (staged / DATA).exists():
                 raise SystemExit("another command has removed the prepared copy")
             if args.get("device"):

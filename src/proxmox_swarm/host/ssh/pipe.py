@@ -1,95 +1,55 @@
-"""Pipe the output of a command on one host into a command on another host, through this process, without storing it."""
+"""Pipe the output of a command on one host into a command on another host, without storing it.
+
+The data goes directly from host to host, or through this process if the hosts cannot connect to each other.
+"""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from collections.abc import Callable
 
-import asyncssh
-
-from proxmox_swarm.common.errors import CommandTimeout
+from proxmox_swarm.common import manual
+from proxmox_swarm.host.features.firewall_rules import TRANSFER_PORTS
+from proxmox_swarm.host.repeat import to_stderr
+from proxmox_swarm.host.ssh import direct_pipe, relayed_pipe
 from proxmox_swarm.host.ssh.loop import call
-from proxmox_swarm.host.ssh.pool import Process, connection_error, slot
+from proxmox_swarm.host.ssh.relayed_pipe import Command, Outcome
 from proxmox_swarm.host.target import Target
 
-CONNECT_TIMEOUT = 20.0
-#: Seconds without progress, on either host, after which the transfer fails.
-STALL_TIMEOUT = 120.0
-#: Seconds for the reader to exit after it has received all data.
-EXIT_TIMEOUT = 600.0
-CHUNK_SIZE = 1 << 18
-
-T = TypeVar("T")
-Command = tuple[Target, str]
+#: The writers and readers that could not connect, so that a command waits for each pair and reports it only once.
+_unconnected: set[tuple[Target, Target]] = set()
 
 
 def pipe(
-    writer: Command, reader: Command, head: bytes, passed: Callable[[int], None]
-) -> tuple[tuple[int, bytes], tuple[int, bytes, bytes]]:
-    """Run both commands, and send ``head`` and then the writer's output to the reader.
+    writer: Command,
+    reader: Command,
+    head: bytes,
+    passed: Callable[[int], None],
+    *,
+    say: Callable[[str], None] = to_stderr,
+) -> Outcome:
+    """Run both commands once, and send ``head`` and then the writer's output to the reader.
 
-    ``passed`` is called with the size of each transferred chunk. Returns the writer's exit code and stderr, and the
-    reader's exit code, stdout and stderr. An exit code of -1 means that a signal ended the command, which happens to the
-    writer if the reader exits first. Raises Unreachable, CommandTimeout.
+    ``passed`` is called with the number of bytes since its last call, and ``say`` with the warning that the data takes
+    this computer's link. Returns the writer's exit code and stderr, and the reader's exit code, stdout and stderr. An exit
+    code of -1 means that a signal ended the command, which happens to the writer if the reader exits first. Raises
+    Unreachable, CommandTimeout.
     """
-    return call(_pipe(writer, reader, head, passed))
+    return call(_pipe(writer, reader, head, passed, say))
 
 
 async def _pipe(
-    writer: Command, reader: Command, head: bytes, passed: Callable[[int], None]
-) -> tuple[tuple[int, bytes], tuple[int, bytes, bytes]]:
-    source, target = slot(writer[0]), slot(reader[0])
-    async with source.sessions, target.sessions, contextlib.AsyncExitStack() as stack:
-        receiving = await target.start(reader[1], CONNECT_TIMEOUT)
-        stack.callback(receiving.close)
-        sending = await source.start(writer[1], CONNECT_TIMEOUT)
-        stack.callback(sending.close)
-        reader_exit = asyncio.create_task(receiving.communicate())
-        stack.callback(reader_exit.cancel)
-        complete = await _transfer(writer[0], sending, reader[0], receiving, head, passed)
-        sent = (-1, b"")
-        if complete:
-            _, stderr = await _with_timeout(STALL_TIMEOUT, writer[0], sending.communicate())
-            sent = (_exit_code(writer[0], sending), stderr or b"")
-        with contextlib.suppress(OSError):  # the reader may have exited; its exit code shows whether it succeeded
-            receiving.stdin.write_eof()
-        stdout, stderr = await _with_timeout(EXIT_TIMEOUT, reader[0], reader_exit)
-        return sent, (_exit_code(reader[0], receiving), stdout or b"", stderr or b"")
-
-
-async def _transfer(
-    source: Target, sending: Process, target: Target, receiving: Process, head: bytes, passed: Callable[[int], None]
-) -> bool:
-    """Copy the writer's output to the reader. Return False if the reader exited before the end."""
-    try:
-        receiving.stdin.write(head)
-        while chunk := await _with_timeout(STALL_TIMEOUT, source, sending.stdout.read(CHUNK_SIZE)):
-            receiving.stdin.write(chunk)
-            await _with_timeout(STALL_TIMEOUT, target, receiving.stdin.drain())
-            passed(len(chunk))
-    except BrokenPipeError:
-        return False
-    except (OSError, asyncssh.Error) as error:
-        raise connection_error(source if sending.stdout.at_eof() else target, error) from error
-    return True
-
-
-async def _with_timeout(seconds: float, target: Target, action: Coroutine[Any, Any, T] | asyncio.Task[T]) -> T:
-    try:
-        async with asyncio.timeout(seconds):
-            return await action
-    except TimeoutError as error:
-        raise CommandTimeout(
-            "transferring data between hosts",
-            target=str(target),
-            cause=f"no data was transferred for {seconds:.0f} s",
-            hint="Check the disk load on this host, then run this again.",
-        ) from error
-
-
-def _exit_code(target: Target, process: Process) -> int:
-    if process.returncode is None:
-        raise connection_error(target, ConnectionResetError("the connection broke during the transfer"))
-    return process.returncode
+    writer: Command, reader: Command, head: bytes, passed: Callable[[int], None], say: Callable[[str], None]
+) -> Outcome:
+    source, target = writer[0], reader[0]
+    if (pair := (source.declared, target.declared)) not in _unconnected:
+        try:
+            return await direct_pipe.run(writer, reader, head, passed)
+        except direct_pipe.NotConnected as error:
+            if pair not in _unconnected:
+                _unconnected.add(pair)
+                say(
+                    f"{target.node}: warning: the data from {source.node} passes through this computer, because {error}. "
+                    f"A direct copy needs the TCP ports {TRANSFER_PORTS[0]} to {TRANSFER_PORTS[-1]} between the nodes. "
+                    f"See {manual.page('install#transfers-between-nodes')}."
+                )
+    return await relayed_pipe.run(writer, reader, head, passed)

@@ -9,9 +9,11 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from proxmox_swarm.common.plural import counted
+from proxmox_swarm.host.repeat import repeated
 from proxmox_swarm.host.script import run_script, run_with_output_of
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
+from proxmox_swarm.swarm.transfer.meter import Meter, format_size
 
 CONNECT_TIMEOUT = 20.0
 #: Seconds allowed for reading a whole volume.
@@ -63,14 +65,6 @@ class Measurement:
         return f"{format_size(self.size)} in {counted(self.entries, 'file or folder', 'files and folders')}"
 
 
-def format_size(count: int) -> str:
-    """Format a number of bytes with a binary unit, such as ``1.5 MiB``."""
-    for unit, bits in (("GiB", 30), ("MiB", 20), ("KiB", 10)):
-        if count >= 1 << bits:
-            return f"{count / (1 << bits):.1f} {unit}"
-    return counted(count, "byte")
-
-
 class VolumeData(Protocol):
     """Operations on the data of volumes and bind mounts. Each method raises HostError.
 
@@ -80,8 +74,8 @@ class VolumeData(Protocol):
     def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:
         """Measure the data. Missing data is reported as empty. With ``contents``, also hash the file contents."""
 
-    def copy(self, source: Target, data: Measurement, to: DataPath, passed: Callable[[int], None]) -> None:
-        """Copy measured data to a staging directory on another node. ``passed`` receives the size of each chunk."""
+    def copy(self, source: Target, data: Measurement, to: DataPath, say: Callable[[str], None]) -> None:
+        """Copy measured data to a staging directory on another node, and report the progress."""
 
     def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:
         """Install the staged copy if its checksum matches, and return whether it matched.
@@ -103,17 +97,23 @@ class VolumeData(Protocol):
 
 
 class SshVolumeData:
-    """The implementation of :class:`VolumeData` over SSH."""
+    """The implementation of :class:`VolumeData` over SSH. An operation whose connection breaks is repeated."""
 
     def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:  # noqa: D102 - see VolumeData
         return Measurement(**_run(data, "measure", f"reading {data}", contents=contents))
 
-    def copy(self, source: Target, data: Measurement, to: DataPath, passed: Callable[[int], None]) -> None:  # noqa: D102
+    def copy(self, source: Target, data: Measurement, to: DataPath, say: Callable[[str], None]) -> None:  # noqa: D102
         folder, member = (data.path, ".") if stat.S_ISDIR(data.owner[0]) else posixpath.split(data.path)
         argv = [*TAR, f"--directory={folder}", "--", member]
         args = {"do": "receive", "path": to.path, "volume": to.volume, "member": member}
-        with connect(source, CONNECT_TIMEOUT) as writer, connect(to.node, CONNECT_TIMEOUT) as reader:
-            run_with_output_of(writer, argv, reader, "volume_data", args, what=f"copying {to}", passed=passed)
+        writer, reader, what = connect(source, CONNECT_TIMEOUT), connect(to.node, CONNECT_TIMEOUT), f"copying {to}"
+
+        def attempt() -> None:
+            # Holes are not sent, and neither is the unused part of a file's last block.
+            meter = Meter(say, f"{to}: copying to {to.node.node}", min(data.size, data.used))
+            run_with_output_of(writer, argv, reader, "volume_data", args, what=what, passed=meter.add, say=say)
+
+        repeated(attempt, [source, to.node], what, say)
 
     def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:  # noqa: D102
         description = f"installing the copy of {to}"
@@ -126,7 +126,9 @@ class SshVolumeData:
         return str(_run(to, "stage", f"preparing a copy of {to}", owner=list(owner))["path"])
 
     def install(self, to: DataPath, labels: Mapping[str, str], aside: str) -> bool:  # noqa: D102
-        return bool(_run(to, "install", f"installing the copy of {to}", labels=dict(labels), aside=aside)["kept"])
+        description = f"installing the copy of {to}"
+        inode = _run(to, "identify", description)["inode"]
+        return bool(_run(to, "install", description, labels=dict(labels), aside=aside, inode=inode)["kept"])
 
     def clear(self, to: DataPath) -> None:  # noqa: D102
         _run(to, "clear", f"removing the unfinished copy of {to}")
@@ -134,9 +136,15 @@ class SshVolumeData:
 
 def _run(data: DataPath, do: str, description: str, **more: object) -> dict[str, Any]:
     args = {"do": do, "path": data.path, "volume": data.volume, "device": data.device, **more}
-    with connect(data.node, CONNECT_TIMEOUT) as host:
-        found: dict[str, Any] = run_script(host, "volume_data", args, what=description, timeout=READ_TIMEOUT)
-    return found
+    host = connect(data.node, CONNECT_TIMEOUT)
+
+    def attempt() -> dict[str, Any]:
+        try:
+            return dict(run_script(host, "volume_data", args, what=description, timeout=READ_TIMEOUT))
+        finally:
+            args["wait"] = READ_TIMEOUT  # This attempt may go on with its work, and the next one must wait for that.
+
+    return repeated(attempt, [data.node], description)
 
 
 SSH_DATA: VolumeData = SshVolumeData()

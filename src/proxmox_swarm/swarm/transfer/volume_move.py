@@ -7,16 +7,14 @@ host/remote/volume_data.py.
 from __future__ import annotations
 
 import stat
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData, format_size
+from proxmox_swarm.swarm.transfer.meter import format_size
+from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData
 
-#: Seconds between two progress lines.
-PROGRESS_INTERVAL = 30.0
 _NEW_FOLDER = (stat.S_IFDIR | 0o755, 0, 0)
 
 
@@ -47,7 +45,7 @@ class Copy:
             data.clear(self.to)
         else:
             say(f"copying {self.source} from {source} to {to}: {self.original}")
-            data.copy(self.source.node, self.original, self.to, _progress(say))
+            data.copy(self.source.node, self.original, self.to, say)
             say("copied; verifying the copy against the original")
         verified = data.measure(self.source, contents=True)
         require_unused()
@@ -98,17 +96,3 @@ def _set_aside(to: DataPath, present: Measurement, say: Callable[[str], None]) -
     if present.entries:
         say(f"keeping the previous {to} on {to.node.node} ({present}) as {to.volume or present.path}{suffix}")
     return suffix
-
-
-def _progress(say: Callable[[str], None]) -> Callable[[int], None]:
-    """Return a callback that periodically prints the amount copied."""
-    total, last = 0, time.monotonic()
-
-    def report(size: int) -> None:
-        nonlocal total, last
-        total += size
-        if time.monotonic() - last >= PROGRESS_INTERVAL:
-            last = time.monotonic()
-            say(f"{format_size(total)} copied")
-
-    return report

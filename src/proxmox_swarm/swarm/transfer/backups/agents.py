@@ -57,9 +57,11 @@ class Agent:
     service: str
     container: str
 
-    def run(self, argv: Sequence[str], what: str, on_line: Callable[[str], None] = lambda _: None) -> None:
-        """Run a command, which ends if this process does. Raises HostError."""
-        args = {"argv": ["docker", "exec", "-i", self.container, *SCRIPT, "attached", *argv]}
+    def run(
+        self, argv: Sequence[str], what: str, on_line: Callable[[str], None] = lambda _: None, fills: str = ""
+    ) -> None:
+        """Run a command. It ends if this process does, or if the staging directory ``fills`` is cleared. Raises HostError."""
+        args = {"argv": ["docker", "exec", "-i", self.container, *SCRIPT, "attached", *argv], "fills": fills}
         status = 0
 
         def errors() -> Iterator[str]:

@@ -5,6 +5,7 @@ The result gets its name only when it is complete, and only its owner can read i
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import posixpath
@@ -20,10 +21,12 @@ from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.output import output_of
+from proxmox_swarm.host.repeat import repeated
 from proxmox_swarm.swarm.transfer.backups import selection
 from proxmox_swarm.swarm.transfer.backups.agents import SCRIPT, Agent, Agents
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.backups.selection import Restore
+from proxmox_swarm.swarm.transfer.meter import Meter
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 
 #: The number of names that an error lists.
@@ -47,18 +50,36 @@ def download(cluster: Cluster, request: Restore, target: Path, file: str = "") -
     # For a folder, restic writes a tar archive. After ID:FOLDER, its names start below that folder.
     words = [f"{backup.id}:{entry['path']}", "/"] if entry["type"] == "dir" else [backup.id, entry["path"]]
     argv = ["docker", "exec", "-i", agent.container, *SCRIPT, "attached", "restic", "dump", "--no-lock", *words]
-    try:
-        with (
-            _published(target) as draft,
-            output_of(agent.host, argv, f"downloading the backup of {backup.key}") as stream,
-        ):
+    what = f"downloading the backup of {backup.key}"
+
+    def attempt() -> None:
+        meter = Meter(cluster.say, f"{backup.key}: downloading from {agent.host.node}", 0 if file else backup.size)
+        with _published(target) as draft, output_of(agent.host, argv, what) as output:
+            stream = io.BufferedReader(_Metered(output, meter))
             if entry["type"] == "dir":
                 _extract(stream, draft, cluster.say)
             else:
                 _write(stream, draft)
+
+    try:
+        repeated(attempt, [agent.host], what, cluster.say)
     except (OSError, tarfile.TarError) as error:
         raise CommandError(printable(f"{target} was not written: {error}")) from None
     cluster.say(f"wrote {target}")
+
+
+class _Metered(io.RawIOBase):
+    def __init__(self, stream: IO[bytes], meter: Meter) -> None:
+        self._stream, self._meter = stream, meter
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        part = self._stream.read(len(buffer))
+        buffer[: len(part)] = part
+        self._meter.add(len(part))
+        return len(part)
 
 
 def _find(agent: Agent, request: Restore, backup: Backup, file: str) -> dict[str, Any]:

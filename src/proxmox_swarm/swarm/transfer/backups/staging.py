@@ -7,8 +7,10 @@ import posixpath
 import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from proxmox_swarm.common import manual
+from proxmox_swarm.host.repeat import repeated
 from proxmox_swarm.swarm.data import mounts, volume_names
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service
@@ -17,8 +19,9 @@ from proxmox_swarm.swarm.services import deploy, one_off
 from proxmox_swarm.swarm.transfer.backups.agents import Agent
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.backups.dump_load import DumpLoad, LoadFailed
+from proxmox_swarm.swarm.transfer.meter import Meter, format_size
 from proxmox_swarm.swarm.transfer.move.request import Cluster
-from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData, format_size
+from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData
 
 #: restic takes no lock here, because the lost node may have left one, and the repository may be full or read-only.
 _RESTORE = """to=$1 member=$2; shift 2
@@ -74,18 +77,22 @@ class Staging:
             f"{backup.key}: {'loading' if backup.dump else 'downloading'} backup {backup.id[:8]} on {self.agent.host.node}"
         )
         self._remove_loaders()
-        if backup.dump:
-            return self._load(timeout)
-        staged = self._stage()
+        attempt = partial(self._load, timeout) if backup.dump else partial(self._download, verify)
+        return repeated(attempt, [self.agent.host], f"restoring {backup.key}", say)
+
+    def _download(self, verify: bool) -> str:
+        backup, staged = self.backup, self._stage()
+        meter = Meter(self.cluster.say, f"{backup.key}: downloading to {self.agent.host.node}", backup.size)
 
         def progress(line: str) -> None:
             found = json.loads(line) if line.startswith("{") else {}
             if found.get("message_type") == "status" and found.get("seconds_elapsed"):
-                say(f"{backup.key}: {format_size(found.get('bytes_restored', 0))} of {format_size(backup.size)}")
+                meter.reach(found.get("bytes_restored", 0))
 
         folder, name = posixpath.split(backup.path)
         words = [f"/host{staged}", f"/{name}", f"{backup.id}:{folder}", *["--verify"] * verify]
-        self.agent.run(["sh", "-ec", _RESTORE, "sh", *words], f"downloading the backup of {backup.key}", progress)
+        what = f"downloading the backup of {backup.key}"
+        self.agent.run(["sh", "-ec", _RESTORE, "sh", *words], what, progress, fills=posixpath.dirname(staged))
         return staged
 
     def _remove_loaders(self) -> None:

@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.errors import CommandError, OperationError
+from proxmox_swarm.common.errors import CommandError, ConnectionBroke, OperationError
 from proxmox_swarm.host.ssh import pool
+from proxmox_swarm.swarm.transfer import meter
 from proxmox_swarm.swarm.transfer.backups import download
 from proxmox_swarm.swarm.transfer.backups.selection import Restore
 from tests import golden
@@ -178,3 +179,18 @@ def test_a_stack_with_several_volumes_is_refused(node: Node) -> None:
     node.save("shop_files")
     with golden.raises(OperationError, "shop_data", "shop_files"):
         node.download(name="shop")
+
+
+def test_a_download_whose_connection_breaks_starts_again_and_shows_its_progress(
+    node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def cut() -> None:
+        if node.stream.tell() > 30_000:
+            node.on_read = lambda: None
+            raise ConnectionBroke("running a command by SSH")
+
+    monkeypatch.setattr(meter, "SHORTEST", 0.0)
+    node.on_read = cut
+    node.download("a b/photo")
+    assert (node.target.read_bytes(), node.written()) == (BINARY, {"copy": 0o600})
+    assert any(golden.mentions(line, "shop_data", "a", "KiB") for line in node.output)

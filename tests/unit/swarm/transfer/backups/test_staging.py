@@ -10,7 +10,8 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.common import shipped
-from proxmox_swarm.common.errors import CommandFailed
+from proxmox_swarm.common.errors import CommandFailed, Unreachable
+from proxmox_swarm.host import repeat
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import BACKUP, LOADS_DUMP, ONE_OFF
@@ -58,7 +59,8 @@ class Node:
     def __init__(self, folder, monkeypatch):
         self.folder, self.shop, self.tasks, self.specs, self.owners, self.said = folder, Shop(), [{}], [], [], []
         self.container = self.add("db")["Spec"]["TaskTemplate"]["ContainerSpec"]
-        self._env = {}
+        self._env, self.cut, self.filled = {}, "", []
+        monkeypatch.setattr(repeat, "connect", lambda *_: None)
         (folder / "bin").mkdir()
         for name, text in PROGRAMS.items():
             (folder / "bin" / name).write_text(f"#!/bin/bash\n{text}\n")
@@ -72,6 +74,10 @@ class Node:
         return service
 
     def _stream(self, _connection, _name, args, what):
+        self.filled.append(args["fills"])
+        if self.cut and self.cut in " ".join(args["argv"]):
+            self.cut = ""
+            raise Unreachable("connecting by SSH", target="a", cause="Connection reset by peer")
         argv = args["argv"][args["argv"].index("attached") + 1 :]
         env = {**self._env, "PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
         done = subprocess.run(argv, env=env, cwd=self.folder, input="", capture_output=True, text=True, check=False)
@@ -264,7 +270,7 @@ def test_the_copies_on_one_disk_must_fit_together(node, device, free, fits):
 @pytest.mark.parametrize("verify", [False, True])
 def test_files_are_downloaded_into_the_copy_and_read_back_on_request(node, monkeypatch, verify):
     calls = []
-    monkeypatch.setattr(agents.Agent, "run", lambda _, argv, *more: calls.append(argv[4:]))
+    monkeypatch.setattr(agents.Agent, "run", lambda _, argv, *more, fills: calls.append(argv[4:]))
     files = replace(DUMP, dump="", owner=(), path="/volumes/db/_data")
     assert node.staging(files).run(60, verify=verify) == "/staged1"
     assert calls == [["/host/staged1", "/_data", f"{DUMP.id}:/volumes/db", *["--verify"] * verify]]
@@ -291,3 +297,18 @@ def test_files_are_downloaded_into_the_copy_and_read_back_on_request(node, monke
 )
 def test_an_error_begins_with_its_reason_and_has_no_password(output, expected):
     assert agents.reason_first(output) == expected
+
+
+def test_a_load_whose_connection_breaks_starts_again_in_a_new_copy_with_its_init_scripts(node):
+    node.cut = "restic dump"
+    assert node.run({}, {}) == "/staged2"
+    assert node.read("loaded") == "rows\n"
+    assert node.loader()["Mounts"] == [{"Type": "bind", "Source": "/staged2", "Target": DATA}]
+
+
+def test_a_download_claims_its_copy_and_starts_again_if_its_connection_breaks(node):
+    for name in ("rmdir", "mv"):
+        (node.folder / "bin" / name).symlink_to("/bin/true")
+    node.cut = "restic restore"
+    assert node.run(dump="") == "/staged2"
+    assert node.filled == ["/", "/"]

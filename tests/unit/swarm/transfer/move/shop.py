@@ -195,10 +195,9 @@ class Shop:
         sizes = len(text), len(text), len(text) * GIB
         return Measurement(*sizes, sha256=digest, path=str(data), owner=owner, **self.disks[data.node.node])
 
-    def copy(self, source: Target, data: Measurement, to: DataPath, passed: Callable[[int], None]) -> None:
+    def copy(self, source: Target, data: Measurement, to: DataPath, say: Callable[[str], None]) -> None:
         text, self.staged[to] = self.data[source.node, data.path], "incomplete"
         self._step("copy")
-        passed(len(text))
         self.staged[to] = text
 
     def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:

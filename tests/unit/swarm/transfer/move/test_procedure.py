@@ -11,7 +11,6 @@ from proxmox_swarm.swarm.data import homes
 from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service, ServiceSpec
-from proxmox_swarm.swarm.transfer import volume_move
 from tests import golden
 from tests.unit.swarm.transfer.move.shop import GIB, Shop
 
@@ -337,9 +336,3 @@ def test_a_repeated_stacks_move_never_replaces_newer_data(shop: Shop) -> None:
     shop.move(manual=True, replace=True)
     golden.check(shop.refused(manual=True, replace=True, source="a", remove_source=True), "--existing")
     assert shop.data["b", "data"] == "new" and shop.world["a"].volumes
-
-
-def test_a_long_copy_reports_its_progress(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(volume_move, "PROGRESS_INTERVAL", 0.0)
-    shop.put("a", "data", "abc")
-    assert "3 bytes copied" in shop.move()
