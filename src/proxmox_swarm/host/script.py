@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from contextlib import closing
 from functools import cache
 from importlib import resources
 from types import TracebackType
@@ -187,6 +188,27 @@ def stream_script(connection: Connection, name: str, args: dict[str, Any], *, wh
 
     The program's stdin stays open until the iterator is closed. Raises CommandFailed, Unreachable.
     """
+    with closing(_lines(connection, name, args, what)) as lines:
+        # The account's shell may print a greeting first.
+        yield from (json.loads(line) for line in lines if line.startswith(b'["'))
+
+
+def run_with_progress(
+    connection: Connection, name: str, args: dict[str, Any], *, what: str, reached: Callable[[int], None]
+) -> Any:
+    """Run a remote program as root and return its result. ``reached`` gets the number of each line ``["done", NUMBER]``.
+
+    There is no timeout. Raises CommandFailed, Unreachable.
+    """
+    line = b""
+    with closing(_lines(connection, name, args, what)) as lines:
+        for line in lines:
+            if line.startswith(b'["done"'):
+                reached(json.loads(line)[1])
+    return json.loads(line)
+
+
+def _lines(connection: Connection, name: str, args: dict[str, Any], what: str) -> Generator[bytes, None, None]:
     from proxmox_swarm.host.ssh import pool
 
     run = pool.Running(connection.target, connection.command(ARGV, sudo=True), payload(name, args), CONNECT_TIMEOUT)
@@ -195,8 +217,7 @@ def stream_script(connection: Connection, name: str, args: dict[str, Any], *, wh
         rest = b""
         while part := run.read():
             *lines, rest = (rest + part).split(b"\n")
-            # The account's shell may print a greeting first.
-            yield from (json.loads(line) for line in lines if line.startswith(b'["'))
+            yield from lines
         code, _, stderr = run.finish()
         _parse_result(connection, what, code, b"null", stderr)
     finally:

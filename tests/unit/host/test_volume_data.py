@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from proxmox_swarm.common.errors import CommandFailed, Unreachable
-from proxmox_swarm.host import repeat, script
+from proxmox_swarm.common.errors import CommandFailed, ConnectionBroke
+from proxmox_swarm.host import script
 from proxmox_swarm.host.remote import volume_data as remote
 from proxmox_swarm.host.ssh import direct_pipe
 from proxmox_swarm.host.ssh.connection import Connection
@@ -191,6 +191,15 @@ def test_a_copy_reports_its_progress_and_starts_again_after_a_broken_connection(
     assert hosts.place()
 
 
+def test_reading_the_contents_reports_its_progress(hosts: HostPair, monkeypatch: pytest.MonkeyPatch) -> None:
+    source = script.definitions("volume_data")
+    monkeypatch.setattr(script, "definitions", lambda _: f"{source}\nREPORT_INTERVAL = 0")
+    monkeypatch.setattr(meter, "SHORTEST", 0.0)
+    found = SSH_DATA.measure(hosts.source, contents=True, meter=meter.Meter(hosts.said.append, "reading"))
+    assert found.sha256 == SSH_DATA.measure(hosts.source, contents=True).sha256
+    assert golden.mentions(hosts.said[0], "reading", "MiB")
+
+
 @pytest.mark.parametrize("previous", ["old", ""])
 @pytest.mark.parametrize("operation", ["place", "install", "empty"])
 def test_an_operation_whose_answer_was_lost_is_repeated_and_keeps_the_previous_data(
@@ -202,7 +211,7 @@ def test_an_operation_whose_answer_was_lost_is_repeated_and_keeps_the_previous_d
         result = remote.main(args)
         if args["do"] == operation and not lost:
             lost.append(result)
-            raise Unreachable("connecting by SSH")
+            raise ConnectionBroke("connecting by SSH")
         return result
 
     monkeypatch.setattr(volume_data, "run_script", run_here)
@@ -261,26 +270,6 @@ def test_a_download_that_has_lost_its_connection_ends_before_its_folder_is_used_
         wait_for(lambda: len(list(staged.parent.iterdir())) == 2)
         remote.main(args)
         assert orphan.wait(5) == 0 and not list(staged.iterdir())
-
-
-def test_a_step_is_not_repeated_without_end_nor_for_a_host_that_stays_away(
-    server: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    said: list[str] = []
-
-    def step() -> None:
-        attempts.append(None)
-        raise Unreachable("connecting by SSH", target="n1", cause="Connection reset by peer")
-
-    monkeypatch.setattr(repeat, "OUTAGE_TIMEOUT", 0.0)
-    for host, expected in ((server.target(), repeat.ATTEMPTS), (server.target(user="away"), 1)):
-        attempts: list[None] = []
-        with pytest.raises(Unreachable):
-            repeat.repeated(step, [host], "copying db", said.append)
-        assert len(attempts) == expected
-        server.stop()
-    server.start()
-    golden.check(said[0], "db", "n1")
 
 
 def test_existing_data_is_replaced_only_when_the_copy_is_placed(hosts: HostPair) -> None:

@@ -38,6 +38,7 @@ import stat
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -52,6 +53,8 @@ STAGING_SUFFIX = ".proxmox-swarm-arriving"
 #: Seconds without data after which the sender counts as disconnected. The lock is released soon after.
 RECEIVE_TIMEOUT = 60
 LOCK_TIMEOUT = 90
+#: Seconds between two lines ``["done", BYTES]`` while contents are read.
+REPORT_INTERVAL = 1.0
 BLOCK = 1 << 20
 ZEROS = bytes(BLOCK)
 TAR = ("tar", "--extract", "--preserve-permissions", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*")
@@ -109,7 +112,8 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
     top = os.fsencode(data)
     digest = hashlib.sha256()
     first_names: dict[tuple[int, int], bytes] = {}
-    entries = size = used = 0
+    entries = size = used = done = 0
+    reported = time.monotonic()
     todo = [top] if data.exists() else []
     while todo:
         path = todo.pop()
@@ -135,6 +139,10 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
                 for offset, block in blocks(path, found.st_size):
                     digest.update(b"%d " % offset)
                     digest.update(block)
+                    done += len(block)
+                    if time.monotonic() - reported >= REPORT_INTERVAL:
+                        print(f'["done", {done}]', flush=True)
+                        reported = time.monotonic()
         todo += sorted(os.path.join(path, entry) for entry in children)  # noqa: PTH118 - bytes
     return {"entries": entries, "size": size, "used": used, "sha256": digest.hexdigest()}
 

@@ -15,13 +15,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from proxmox_swarm.common.errors import Unreachable
+from proxmox_swarm.common.errors import ConnectionBroke
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host import script
 from proxmox_swarm.host.features.firewall_rules import TRANSFER_PORTS
 from proxmox_swarm.host.ssh import relayed_pipe
 from proxmox_swarm.host.ssh.connection import Connection
-from proxmox_swarm.host.ssh.pool import Process, connection_error, slot
+from proxmox_swarm.host.ssh.pool import Process, connection_broke, slot
 from proxmox_swarm.host.ssh.relayed_pipe import Command, Outcome, exit_code, with_timeout
 from proxmox_swarm.host.target import Target
 
@@ -29,6 +29,8 @@ from proxmox_swarm.host.target import Target
 DIAL_TIMEOUT = 4.0
 #: Seconds without a sign from this process after which the hosts end the stream. sshd may not notice that for hours.
 LEASE = 60.0
+#: Seconds for the writer to report its side of a broken stream.
+CAUSE_TIMEOUT = 2.0
 
 T = TypeVar("T")
 
@@ -60,7 +62,12 @@ async def run(writer: Command, reader: Command, head: bytes, passed: Callable[[i
             raise NotConnected(f"{source.host.node} cannot connect to {endpoint[0]}, port {endpoint[1]}: {details[0]}")
         sending = asyncio.create_task(_sent(source))
         stack.callback(_discard, sending)
-        received = await _received(source.host, target, passed)
+        try:
+            received = await _received(source.host, target, passed)
+        except ConnectionBroke:
+            with contextlib.suppress(TimeoutError):  # If the writer has lost this process, that is the cause to report.
+                await asyncio.wait_for(sending, CAUSE_TIMEOUT)
+            raise
         return await with_timeout(relayed_pipe.STALL_TIMEOUT, source.host, sending), received
 
 
@@ -88,7 +95,7 @@ async def _received(source: Target, target: _End, passed: Callable[[int], None])
                     await with_timeout(timeout, target.host, target.errors),
                 )
             case ["broken", reason]:
-                raise Unreachable(
+                raise ConnectionBroke(
                     f"receiving data from {source.node}",
                     target=str(target.host),
                     cause=reason,
@@ -131,7 +138,7 @@ class _End:
                 continue
             self._buffer = rest
             if line == b'["expired"]':
-                raise connection_error(self.host, ConnectionError(f"the connection was silent for {LEASE:.0f} s"))
+                raise connection_broke(self.host)
             if line.startswith(b'["'):
                 return list(json.loads(line))
 
@@ -149,13 +156,15 @@ class _End:
         cause = printable(lines[-1]) if lines else f"exit code {code}"
         if not self._is_ready:
             raise NotConnected(f"{self.host.node} cannot prepare a connection: {cause}")
-        raise connection_error(self.host, ConnectionError(f"the transfer ended early: {cause}"))
+        raise ConnectionBroke(
+            "transferring data between hosts", target=str(self.host), cause=cause, hint="Run this again."
+        )
 
     async def _read(self, stream: asyncssh.SSHReader[bytes], size: int) -> bytes:
         try:
             return await stream.read(size)
         except (OSError, asyncssh.Error) as error:
-            raise connection_error(self.host, error) from error
+            raise connection_broke(self.host) from error
 
 
 async def _both(first: Coroutine[Any, Any, T], second: Coroutine[Any, Any, T]) -> list[T]:

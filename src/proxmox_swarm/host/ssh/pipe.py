@@ -5,11 +5,11 @@ The data goes directly from host to host, or through this process if the hosts c
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.host.features.firewall_rules import TRANSFER_PORTS
-from proxmox_swarm.host.repeat import to_stderr
 from proxmox_swarm.host.ssh import direct_pipe, relayed_pipe
 from proxmox_swarm.host.ssh.loop import call
 from proxmox_swarm.host.ssh.relayed_pipe import Command, Outcome
@@ -19,20 +19,25 @@ from proxmox_swarm.host.target import Target
 _unconnected: set[tuple[Target, Target]] = set()
 
 
+def _to_stderr(line: str) -> None:
+    """Print a line as a provider does."""
+    print(line, file=sys.stderr, flush=True)
+
+
 def pipe(
     writer: Command,
     reader: Command,
     head: bytes,
     passed: Callable[[int], None],
     *,
-    say: Callable[[str], None] = to_stderr,
+    say: Callable[[str], None] = _to_stderr,
 ) -> Outcome:
     """Run both commands once, and send ``head`` and then the writer's output to the reader.
 
     ``passed`` is called with the number of bytes since its last call, and ``say`` with the warning that the data takes
     this computer's link. Returns the writer's exit code and stderr, and the reader's exit code, stdout and stderr. An exit
     code of -1 means that a signal ended the command, which happens to the writer if the reader exits first. Raises
-    Unreachable, CommandTimeout.
+    ConnectionBroke, after which the commands may still run for a minute; Unreachable, CommandTimeout.
     """
     return call(_pipe(writer, reader, head, passed, say))
 

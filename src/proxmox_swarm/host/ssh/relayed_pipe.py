@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import asyncssh
 
 from proxmox_swarm.common.errors import CommandTimeout
-from proxmox_swarm.host.ssh.pool import Process, connection_error, slot
+from proxmox_swarm.host.ssh.pool import Process, connection_broke, slot
 from proxmox_swarm.host.target import Target
 
 CONNECT_TIMEOUT = 20.0
@@ -60,7 +60,7 @@ async def _transfer(
     except BrokenPipeError:
         return False
     except (OSError, asyncssh.Error) as error:
-        raise connection_error(source if sending.stdout.at_eof() else target, error) from error
+        raise connection_broke(source if sending.stdout.at_eof() else target) from error
     return True
 
 
@@ -69,6 +69,8 @@ async def with_timeout(seconds: float, target: Target, action: Coroutine[Any, An
     try:
         async with asyncio.timeout(seconds):
             return await action
+    except (ConnectionResetError, asyncssh.Error) as error:
+        raise connection_broke(target) from error
     except TimeoutError as error:
         raise CommandTimeout(
             "transferring data between hosts",
@@ -79,7 +81,7 @@ async def with_timeout(seconds: float, target: Target, action: Coroutine[Any, An
 
 
 def exit_code(target: Target, process: Process) -> int:
-    """Return the exit code of a command that has ended. Raises Unreachable if its connection broke instead."""
+    """Return the exit code of a command that has ended. Raises ConnectionBroke if its connection broke instead."""
     if process.returncode is None:
-        raise connection_error(target, ConnectionResetError("the connection broke during the transfer"))
+        raise connection_broke(target)
     return process.returncode

@@ -36,6 +36,8 @@ class Meter:
     def reach(self, total: int) -> None:
         """Set the number of bytes so far, and print a line if one is due. The rate is that since the last line."""
         self._total, now = total, self._now()
+        if total < self._printed:  # The step has started again.
+            self._printed_at, self._printed = now, total
         seconds = now - self._printed_at
         if seconds > min(max((self._printed_at - self._started) / 4, SHORTEST), LONGEST):
             of = f" of {format_size(self._expected)}" if self._expected >= total else ""

@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.plural import counted
-from proxmox_swarm.host.repeat import repeated
-from proxmox_swarm.host.script import run_script, run_with_output_of
+from proxmox_swarm.host.script import run_script, run_with_output_of, run_with_progress
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.transfer.meter import Meter, format_size
@@ -61,6 +61,11 @@ class Measurement:
     device: int = 0
     free_entries: int | None = None
 
+    @property
+    def content_size(self) -> int:
+        """An estimate of the bytes in the files, without their holes."""
+        return min(self.size, self.used)
+
     def __str__(self) -> str:
         return f"{format_size(self.size)} in {counted(self.entries, 'file or folder', 'files and folders')}"
 
@@ -69,15 +74,18 @@ class VolumeData(Protocol):
     """Operations on the data of volumes and bind mounts. Each method raises HostError.
 
     Data that is replaced is kept under its name plus the suffix ``aside``. It is deleted if that suffix is "".
+    A ``meter`` gets the number of bytes that have been read for a checksum.
     """
 
-    def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:
+    def measure(self, data: DataPath, *, contents: bool = False, meter: Meter | None = None) -> Measurement:
         """Measure the data. Missing data is reported as empty. With ``contents``, also hash the file contents."""
 
     def copy(self, source: Target, data: Measurement, to: DataPath, say: Callable[[str], None]) -> None:
         """Copy measured data to a staging directory on another node, and report the progress."""
 
-    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:
+    def place(
+        self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str, meter: Meter | None = None
+    ) -> bool:
         """Install the staged copy if its checksum matches, and return whether it matched.
 
         If there is no staged copy, check the existing data and register the volume with dockerd.
@@ -99,8 +107,8 @@ class VolumeData(Protocol):
 class SshVolumeData:
     """The implementation of :class:`VolumeData` over SSH. An operation whose connection breaks is repeated."""
 
-    def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:  # noqa: D102 - see VolumeData
-        return Measurement(**_run(data, "measure", f"reading {data}", contents=contents))
+    def measure(self, data: DataPath, *, contents: bool = False, meter: Meter | None = None) -> Measurement:  # noqa: D102 - see VolumeData
+        return Measurement(**_run(data, "measure", f"reading {data}", meter, contents=contents))
 
     def copy(self, source: Target, data: Measurement, to: DataPath, say: Callable[[str], None]) -> None:  # noqa: D102
         folder, member = (data.path, ".") if stat.S_ISDIR(data.owner[0]) else posixpath.split(data.path)
@@ -108,16 +116,18 @@ class SshVolumeData:
         args = {"do": "receive", "path": to.path, "volume": to.volume, "member": member}
         writer, reader, what = connect(source, CONNECT_TIMEOUT), connect(to.node, CONNECT_TIMEOUT), f"copying {to}"
 
+        @repeatable
         def attempt() -> None:
-            # Holes are not sent, and neither is the unused part of a file's last block.
-            meter = Meter(say, f"{to}: copying to {to.node.node}", min(data.size, data.used))
+            meter = Meter(say, f"{to}: copying to {to.node.node}", data.content_size)
             run_with_output_of(writer, argv, reader, "volume_data", args, what=what, passed=meter.add, say=say)
 
-        repeated(attempt, [source, to.node], what, say)
+        attempt()
 
-    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:  # noqa: D102
+    def place(  # noqa: D102
+        self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str, meter: Meter | None = None
+    ) -> bool:
         description = f"installing the copy of {to}"
-        return bool(_run(to, "place", description, expected=sha256, labels=dict(labels), aside=aside)["placed"])
+        return bool(_run(to, "place", description, meter, expected=sha256, labels=dict(labels), aside=aside)["placed"])
 
     def empty(self, to: DataPath, owner: Sequence[int], aside: str) -> None:  # noqa: D102
         _run(to, "empty", f"creating an empty {to}", owner=list(owner), aside=aside)
@@ -134,17 +144,20 @@ class SshVolumeData:
         _run(to, "clear", f"removing the unfinished copy of {to}")
 
 
-def _run(data: DataPath, do: str, description: str, **more: object) -> dict[str, Any]:
+def _run(data: DataPath, do: str, description: str, meter: Meter | None = None, **more: object) -> dict[str, Any]:
     args = {"do": do, "path": data.path, "volume": data.volume, "device": data.device, **more}
     host = connect(data.node, CONNECT_TIMEOUT)
 
+    @repeatable
     def attempt() -> dict[str, Any]:
         try:
+            if meter:
+                return dict(run_with_progress(host, "volume_data", args, what=description, reached=meter.reach))
             return dict(run_script(host, "volume_data", args, what=description, timeout=READ_TIMEOUT))
         finally:
             args["wait"] = READ_TIMEOUT  # This attempt may go on with its work, and the next one must wait for that.
 
-    return repeated(attempt, [data.node], description)
+    return attempt()
 
 
 SSH_DATA: VolumeData = SshVolumeData()

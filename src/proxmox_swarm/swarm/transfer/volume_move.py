@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.transfer.meter import format_size
+from proxmox_swarm.swarm.transfer.meter import Meter, format_size
 from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData
 
 _NEW_FOLDER = (stat.S_IFDIR | 0o755, 0, 0)
@@ -47,16 +47,19 @@ class Copy:
             say(f"copying {self.source} from {source} to {to}: {self.original}")
             data.copy(self.source.node, self.original, self.to, say)
             say("copied; verifying the copy against the original")
-        verified = data.measure(self.source, contents=True)
+        verified = data.measure(self.source, contents=True, meter=self._verifying(self.source, say))
         require_unused()
         aside = "" if self.replace or done else _set_aside(self.to, self.present, say)
-        if not data.place(self.to, verified.sha256, self.labels, aside):
+        if not data.place(self.to, verified.sha256, self.labels, aside, self._verifying(self.to, say)):
             raise SwarmError(
                 f"copying {self.source} to {to}",
                 cause=f"the copy differs from the original on {source}: the data was modified during the move",
                 hint="Stop the process that writes to it, then run this command again.",
             )
         say(f"{self.to} on {to}: {verified}, {'already present' if done else 'copied'} and verified identical")
+
+    def _verifying(self, path: DataPath, say: Callable[[str], None]) -> Meter:
+        return Meter(say, f"{path}: verifying on {path.node.node}", self.original.content_size)
 
 
 @dataclass(frozen=True)

@@ -74,7 +74,9 @@ def test_the_rules_match_the_settings() -> None:
         f"-A PROXMOX-SWARM-NODES -p tcp --dport {ports} -j RETURN" for ports in ("24007:24008", "49152:49251")
     ]
     both = rules(opened, ["10.0.4.30", "10.0.4.31"], data_path_port=7789, shared_address=True, transfers=True)
-    assert {*both["iptables"].splitlines()} - {*V4.splitlines()} == {"-A PROXMOX-SWARM-NODES -p tcp --dport 7950:7957 -j RETURN"}
+    assert {*both["iptables"].splitlines()} - {*V4.splitlines()} == {
+        "-A PROXMOX-SWARM-NODES -p tcp --dport 7950:7957 -j RETURN"
+    }
     assert "vrrp" not in rules(opened, [], data_path_port=4789, shared_address=False)["iptables"]
 
 

@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from proxmox_swarm.common.errors import CommandTimeout, Unreachable
+from proxmox_swarm.common.errors import CommandTimeout, ConnectionBroke
 from proxmox_swarm.host import script
 from proxmox_swarm.host.remote import peer_stream
 from proxmox_swarm.host.ssh import direct_pipe, relayed_pipe
@@ -149,7 +149,7 @@ def test_the_listener_accepts_only_the_peer_and_only_once(tmp_path, transfer_por
 def test_a_stream_that_breaks_is_an_error_and_never_starts_again(hosts):
     """The writer's command kills its end of the stream."""
     end = "pid=$$; until grep -q python /proc/$pid/comm; do pid=$(ps -o ppid= $pid | tr -d ' '); done; kill -9 $pid"
-    with pytest.raises(Unreachable):
+    with pytest.raises(ConnectionBroke):
         hosts.pipe(f"echo part; {end}", "echo >>ran; cat")
     wait_for((hosts.second.folder / "ran").exists)
     assert ((hosts.second.folder / "ran").read_text(), hosts.relayed) == ("\n", 0)
@@ -159,7 +159,7 @@ def test_both_commands_end_if_this_process_falls_silent(hosts, monkeypatch):
     """As after a cut link, the hosts' sessions stay open: the callback blocks the loop that renews the lease."""
     monkeypatch.setattr(direct_pipe, "LEASE", 1.0)
     ended = [host.folder / "ended" for host in (hosts.first, hosts.second)]
-    with pytest.raises(Unreachable):
+    with pytest.raises(ConnectionBroke):
         hosts.pipe(
             "sh -c 'while echo; do sleep 0.05; done'; touch ended",
             "cat; touch ended",

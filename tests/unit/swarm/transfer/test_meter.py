@@ -22,3 +22,11 @@ def test_a_line_has_the_size_until_the_transfer_exceeds_that_estimate():
     first, second = lines(7, 50 << 20)
     golden.check(first, "b", "31.0 MiB", "50.0 MiB", "10.0 MiB/s")
     golden.check(second, "62.0 MiB", "10.0 MiB/s", without=["50.0 MiB"])
+
+
+def test_a_step_that_starts_again_has_no_negative_rate():
+    said, times = [], iter([0, 4, 10, 14])
+    meter = Meter(said.append, "db: verifying on b", 0, lambda: next(times))
+    for total in (400, 100, 300):
+        meter.reach(total)
+    assert golden.mentions(said[-1], "300 bytes", "50 bytes/s") and len(said) == 2

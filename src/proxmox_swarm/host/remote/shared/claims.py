@@ -28,10 +28,13 @@ def claim(folder: Path) -> None:
 def revoke(folder: Path) -> None:
     """End the process that has claimed a directory, if any, and wait for it. Raises SystemExit."""
     with suppress(FileNotFoundError), (folder / FILE).open("rb") as file:
+        is_told = False
         for _ in attempts(TIMEOUT, 0.1):
             with suppress(BlockingIOError):
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 return
-            with suppress(ProcessLookupError, ValueError):
-                os.kill(int(os.pread(file.fileno(), 20, 0)), signal.SIGTERM)
+            if not is_told and (pid := os.pread(file.fileno(), 20, 0)):
+                is_told = True
+                with suppress(ProcessLookupError):
+                    os.kill(int(pid), signal.SIGTERM)
         raise SystemExit(f"an interrupted command is still writing to {folder}: wait for it to finish")

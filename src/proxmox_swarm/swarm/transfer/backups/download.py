@@ -19,9 +19,9 @@ from typing import IO, Any
 
 from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.output import output_of
-from proxmox_swarm.host.repeat import repeated
 from proxmox_swarm.swarm.transfer.backups import selection
 from proxmox_swarm.swarm.transfer.backups.agents import SCRIPT, Agent, Agents
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
@@ -52,6 +52,7 @@ def download(cluster: Cluster, request: Restore, target: Path, file: str = "") -
     argv = ["docker", "exec", "-i", agent.container, *SCRIPT, "attached", "restic", "dump", "--no-lock", *words]
     what = f"downloading the backup of {backup.key}"
 
+    @repeatable
     def attempt() -> None:
         meter = Meter(cluster.say, f"{backup.key}: downloading from {agent.host.node}", 0 if file else backup.size)
         with _published(target) as draft, output_of(agent.host, argv, what) as output:
@@ -62,7 +63,7 @@ def download(cluster: Cluster, request: Restore, target: Path, file: str = "") -
                 _write(stream, draft)
 
     try:
-        repeated(attempt, [agent.host], what, cluster.say)
+        attempt()
     except (OSError, tarfile.TarError) as error:
         raise CommandError(printable(f"{target} was not written: {error}")) from None
     cluster.say(f"wrote {target}")

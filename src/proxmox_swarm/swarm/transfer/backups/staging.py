@@ -7,10 +7,9 @@ import posixpath
 import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 
 from proxmox_swarm.common import manual
-from proxmox_swarm.host.repeat import repeated
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.swarm.data import mounts, volume_names
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service
@@ -77,8 +76,8 @@ class Staging:
             f"{backup.key}: {'loading' if backup.dump else 'downloading'} backup {backup.id[:8]} on {self.agent.host.node}"
         )
         self._remove_loaders()
-        attempt = partial(self._load, timeout) if backup.dump else partial(self._download, verify)
-        return repeated(attempt, [self.agent.host], f"restoring {backup.key}", say)
+        # Each attempt begins with a new copy, which ends the download or the loader of the attempt before it.
+        return repeatable(self._load)(timeout) if backup.dump else repeatable(self._download)(verify)
 
     def _download(self, verify: bool) -> str:
         backup, staged = self.backup, self._stage()

@@ -10,8 +10,7 @@ from dataclasses import replace
 import pytest
 
 from proxmox_swarm.common import shipped
-from proxmox_swarm.common.errors import CommandFailed, Unreachable
-from proxmox_swarm.host import repeat
+from proxmox_swarm.common.errors import CommandFailed, ConnectionBroke
 from proxmox_swarm.swarm.engine.errors import SwarmError
 from proxmox_swarm.swarm.engine.task_view import Task
 from proxmox_swarm.swarm.objects.labels import BACKUP, LOADS_DUMP, ONE_OFF
@@ -60,7 +59,6 @@ class Node:
         self.folder, self.shop, self.tasks, self.specs, self.owners, self.said = folder, Shop(), [{}], [], [], []
         self.container = self.add("db")["Spec"]["TaskTemplate"]["ContainerSpec"]
         self._env, self.cut, self.filled = {}, "", []
-        monkeypatch.setattr(repeat, "connect", lambda *_: None)
         (folder / "bin").mkdir()
         for name, text in PROGRAMS.items():
             (folder / "bin" / name).write_text(f"#!/bin/bash\n{text}\n")
@@ -77,7 +75,7 @@ class Node:
         self.filled.append(args["fills"])
         if self.cut and self.cut in " ".join(args["argv"]):
             self.cut = ""
-            raise Unreachable("connecting by SSH", target="a", cause="Connection reset by peer")
+            raise ConnectionBroke("connecting by SSH", target="a", cause="Connection reset by peer")
         argv = args["argv"][args["argv"].index("attached") + 1 :]
         env = {**self._env, "PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
         done = subprocess.run(argv, env=env, cwd=self.folder, input="", capture_output=True, text=True, check=False)

@@ -186,7 +186,7 @@ class Shop:
             self.schedule()
             self.on_step(call)
 
-    def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:
+    def measure(self, data: DataPath, *, contents: bool = False, meter: object = None) -> Measurement:
         self._step("measure")
         self.world.reach(data.node)
         key = data.node.node, str(data)
@@ -200,7 +200,7 @@ class Shop:
         self._step("copy")
         self.staged[to] = text
 
-    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:
+    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str, meter: object = None) -> bool:
         self._step("place")
         previous = self.data.get((to.node.node, str(to)), "")
         if self.staged.get(to, previous) != sha256:
