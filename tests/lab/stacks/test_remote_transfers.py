@@ -10,7 +10,7 @@ from tests.lab.project import ADDRESS
 from tests.lab.stacks.shipped.test_postgres import S3, STORE
 from tests.lab.support import until
 
-pytestmark = [pytest.mark.scenario, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 MANAGER, WORKER = NODES = ["docker-app-1", "docker-infra-1"]
 BUSYBOX, POSTGRES = "busybox:1.37.0", "postgres:17"
@@ -104,12 +104,11 @@ def test_a_gibibyte_moves_without_crossing_the_workstations_link(shop):
     assert (home(shop, "files"), inside(shop, "files", "md5sum </files/big")) == (to, digest)
     assert_whole(shop)
     shop.ssh(ADDRESS[other(to)], "rm /var/lib/docker/volumes/shop_files/_data/big")
-    inside(shop, "files", "truncate -s 20M /files/big")
 
 
 def test_a_firewall_between_the_nodes_sends_the_data_through_the_workstation(shop):
     to, rule = other(home(shop, "files")), "INPUT -p tcp --dport 7950:7957 -j DROP"
-    digest = inside(shop, "files", "md5sum </files/big")
+    digest = inside(shop, "files", "head -c 20971520 /dev/urandom | tee /files/big | md5sum")
     shop.ssh(ADDRESS[to], f"iptables -I {rule}")
     with shop.link.counting() as traffic:
         done = shop.cli(f"volumes move shop_files --to {to}")
@@ -132,17 +131,15 @@ def test_a_move_survives_a_fault_during_the_copy(shop, fault):
 
 @FAULTS
 def test_a_restore_survives_a_fault_while_it_loads_a_dump(shop, fault):
-    if fault == "reset":
-        shop.cli("volumes backup shop_db")
+    shop.cli("volumes backup shop_db")
     query(shop, "DELETE FROM orders")
     survives(shop, "volumes restore shop_db --yes", fault, home(shop, "db"), "docker ps -qf name=-run-")
 
 
 @FAULTS
 def test_a_restore_survives_a_fault_while_it_downloads_files(shop, fault):
-    if fault == "reset":
-        inside(shop, "files", "head -c 200000000 /dev/urandom >/files/big; md5sum /files/big >/files/sum")
-        shop.cli("volumes backup shop_files")
+    inside(shop, "files", "head -c 100000000 /dev/urandom >/files/big; md5sum /files/big >/files/sum")
+    shop.cli("volumes backup shop_files")
     inside(shop, "files", "rm /files/big")
     claimed = (
         "for i in $(seq 50); do ls /var/lib/docker/volumes/*arriving/claimed-by 2>/dev/null && break; sleep .1; done"

@@ -187,6 +187,7 @@ def test_a_copy_reports_its_progress_and_starts_again_after_a_broken_connection(
 
     SSH_DATA.copy(hosts.source.node, SSH_DATA.measure(hosts.source), hosts.target, say)
     assert golden.mentions(hosts.said[0], "shop_data", "b", "MiB")
+    golden.check([line for line in hosts.said if "/s" not in line], "shop_data", "b")
     assert hosts.servers[1].logins == 2 and not hosts.destination.exists()
     assert hosts.place()
 
@@ -270,6 +271,22 @@ def test_a_download_that_has_lost_its_connection_ends_before_its_folder_is_used_
         wait_for(lambda: len(list(staged.parent.iterdir())) == 2)
         remote.main(args)
         assert orphan.wait(5) == 0 and not list(staged.iterdir())
+
+
+def test_a_copy_is_cleared_while_the_stopping_container_of_a_loader_adds_a_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    data, rmdir = tmp_path / "staged" / remote.DATA, os.rmdir
+    data.mkdir(parents=True)
+
+    def after_a_write(path: str, **options: int) -> None:
+        monkeypatch.setattr(os, "rmdir", rmdir)
+        (data / "pg_stat").touch()
+        rmdir(path, **options)
+
+    monkeypatch.setattr(os, "rmdir", after_a_write)
+    remote.clear(data.parent)
+    assert not data.parent.exists()
 
 
 def test_existing_data_is_replaced_only_when_the_copy_is_placed(hosts: HostPair) -> None:

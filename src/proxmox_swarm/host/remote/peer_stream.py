@@ -17,6 +17,7 @@ seconds. The writing end also reads the other end's ``[ADDRESS, PORT]`` there. E
 from __future__ import annotations
 
 import base64
+import fcntl
 import json
 import os
 import queue
@@ -31,7 +32,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-BLOCK = 1 << 18
+BLOCK = 1 << 20
+#: From linux/fcntl.h. Python 3.9 lacks the name.
+F_SETPIPE_SZ = 1031
 #: Each block follows its length. The length 0 ends the stream, so that a broken connection is not taken for its end.
 LENGTH = struct.Struct("!I")
 #: Sent before the commands start. A path with a wrong MTU passes a handshake, but drops full packets.
@@ -151,13 +154,22 @@ def accept(listener: socket.socket, tls: ssl.SSLContext, args: dict[str, Any]) -
     raise SystemExit("the other node did not connect")
 
 
+def start(line: str) -> Any:
+    """Start the command. With larger pipes, the small writes of tar are sent together."""
+    command: Any = subprocess.Popen(["sh", "-c", line], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    with suppress(OSError):
+        for pipe in (command.stdin, command.stdout):
+            fcntl.fcntl(pipe, F_SETPIPE_SZ, BLOCK)
+    return command
+
+
 def receive(args: dict[str, Any], workstation: Workstation) -> list[Any]:
     """Accept one connection from the peer, and pass its data to the command. Return the last event."""
     tls = context(args, server=True)
     with listen(args) as listener:
         workstation.tell("ready", *listener.getsockname()[:2])
         peer, stream = accept(listener, tls, args)
-    command: Any = subprocess.Popen(["sh", "-c", args["command"]], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    command = start(args["command"])
     output: list[bytes] = []
     collector = threading.Thread(target=lambda: output.append(command.stdout.read()), daemon=True)
     collector.start()
@@ -198,7 +210,7 @@ def send(args: dict[str, Any], workstation: Workstation) -> list[Any]:
         return ["unconnected", reason(error)]
     workstation.tell("connected")
     peer.settimeout(None)
-    command: Any = subprocess.Popen(["sh", "-c", args["command"]], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    command = start(args["command"])
     try:
         peer.sendall(ACCEPTED)  # The peer starts its command only now.
         while block := command.stdout.read1(BLOCK):

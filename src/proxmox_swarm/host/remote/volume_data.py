@@ -28,6 +28,7 @@ up to ``wait`` seconds.
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import hashlib
 import os
@@ -46,6 +47,7 @@ from typing import Any
 
 from proxmox_swarm.host.remote.shared import claims
 from proxmox_swarm.host.remote.shared.commands import must, run
+from proxmox_swarm.host.remote.shared.polling import attempts
 
 DATA = "_data"
 #: The suffix that turns a volume's name into the name of its staging directory.
@@ -53,6 +55,7 @@ STAGING_SUFFIX = ".proxmox-swarm-arriving"
 #: Seconds without data after which the sender counts as disconnected. The lock is released soon after.
 RECEIVE_TIMEOUT = 60
 LOCK_TIMEOUT = 90
+STOP_TIMEOUT = 30.0
 #: Seconds between two lines ``["done", BYTES]`` while contents are read.
 REPORT_INTERVAL = 1.0
 BLOCK = 1 << 20
@@ -179,9 +182,17 @@ def docker(*argv: str) -> str:
 
 def clear(staged: Path) -> None:
     """Remove the staging directory, which contains received data or the data that was replaced."""
-    if staged.exists():
-        claims.revoke(staged)
-        shutil.rmtree(staged)
+    claims.revoke(staged)
+    # A removed container may add files while it stops. Once its folder is deleted, it cannot reach a new one.
+    for _ in attempts(STOP_TIMEOUT, 0.2):
+        try:
+            if staged.exists():
+                shutil.rmtree(staged)
+            return
+        except OSError as error:
+            if error.errno not in (errno.ENOTEMPTY, errno.ENOENT):
+                raise
+    raise SystemExit(f"a process is still writing to {staged}: stop it")
 
 
 def on_timeout(*_: object) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import posixpath
 import stat
 from collections.abc import Callable, Mapping, Sequence
@@ -114,10 +115,13 @@ class SshVolumeData:
         folder, member = (data.path, ".") if stat.S_ISDIR(data.owner[0]) else posixpath.split(data.path)
         argv = [*TAR, f"--directory={folder}", "--", member]
         args = {"do": "receive", "path": to.path, "volume": to.volume, "member": member}
+        attempts = itertools.count()
         writer, reader, what = connect(source, CONNECT_TIMEOUT), connect(to.node, CONNECT_TIMEOUT), f"copying {to}"
 
         @repeatable
         def attempt() -> None:
+            if next(attempts):
+                say(f"{to}: the copy to {to.node.node} was interrupted, and starts again")
             meter = Meter(say, f"{to}: copying to {to.node.node}", data.content_size)
             run_with_output_of(writer, argv, reader, "volume_data", args, what=what, passed=meter.add, say=say)
 
