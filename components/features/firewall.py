@@ -29,6 +29,7 @@ def before_join(node: FeatureNode, after: Resources) -> Resources:
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
         files=bool(settings.glusterfs) or None,
+        transfers=True,
         existing_host=node.machine.shared or None,
     )
     return [own, *node.machine.firewall([*after, own])]

@@ -27,6 +27,7 @@ class Inputs(TypedDict):
     data_path_port: int
     shared_address: bool  # Whether the cluster has a virtual IP.
     files: NotRequired[bool | None]  # Whether the cluster uses GlusterFS.
+    transfers: NotRequired[bool]  # Whether nodes may copy data to each other. The rules of 0.4.0 lack those ports.
     existing_host: NotRequired[bool | None]  # An existing host may run its own containers and servers.
 
 
@@ -46,7 +47,7 @@ class FirewallProvider(HostFeatureProvider[State]):
     __module__ = state_name(__name__)
     feature = title = "firewall"
     cleanup = "If the node comes back online, delete /etc/proxmox-swarm-firewall on it and reboot it"
-    watched = ("open", "nodes", "data_path_port", "shared_address", "files")
+    watched = ("open", "nodes", "data_path_port", "shared_address", "files", "transfers")
 
     def apply_on(self, ssh: Connection, props: State, previous: State | None) -> None:
         """Load the rules. A node that is being removed stays admitted until it has left."""
@@ -134,6 +135,7 @@ def _rules(props: State) -> dict[str, str]:
         data_path_port=props["data_path_port"],
         shared_address=props["shared_address"],
         files=bool(props.get("files")),
+        transfers=bool(props.get("transfers")),
     )
 
 

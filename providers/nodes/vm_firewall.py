@@ -7,7 +7,7 @@ recreate an IP set for each new address, and they cannot create rules after an i
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, Unpack
+from typing import TYPE_CHECKING, Any, Generic, NotRequired, TypedDict, Unpack
 
 import pulumi
 from pulumi.dynamic import CreateResult, ReadResult, Resource, UpdateResult
@@ -42,6 +42,7 @@ class Inputs(Cluster, Generic[S]):
     data_path_port: int
     shared_address: bool
     files: bool
+    transfers: NotRequired[bool]  # Whether nodes may copy data to each other. The rules of 0.4.0 lack those ports.
 
 
 class State(Inputs[str]):
@@ -54,7 +55,17 @@ class VmFirewallProvider(Provider[State]):
     """The provider of ``VmFirewall``. A refresh sets ``in_force`` to false on drift. Deleting a VM deletes its firewall."""
 
     __module__ = state_name(__name__)
-    watched = ("open", "nodes", "data_path_port", "shared_address", "files", "machine", "proxmox", "in_force")
+    watched = (
+        "open",
+        "nodes",
+        "data_path_port",
+        "shared_address",
+        "files",
+        "transfers",
+        "machine",
+        "proxmox",
+        "in_force",
+    )
     replacing = ("machine",)
 
     def on_create(self, props: State) -> CreateResult:
@@ -126,6 +137,7 @@ def _declared_rules(props: State) -> tuple[int, list[firewall_rules.Rule], list[
         data_path_port=props["data_path_port"],
         shared_address=props["shared_address"],
         files=props["files"],
+        transfers=bool(props.get("transfers")),
     )
     return int(props["proxmox"]["vm_id"]), rules, list(props["nodes"])
 

@@ -210,7 +210,11 @@ AREAS = {
     ],
     "host/remote/system_update": PACKAGES,
     "host/remote/features/virtual_ip": VIRTUAL_IP,
-    "host/remote/volume_data": ["lab/stacks/test_volume_*"],
+    "host/remote/volume_data": ["lab/stacks/test_volume_*", "lab/stacks/test_remote_transfers"],
+    **{
+        f"host/{path}": ["lab/stacks/test_volume_move", "lab/stacks/test_remote_transfers"]
+        for path in ("remote/peer_stream", "ssh/pipe", "ssh/direct_pipe", "ssh/relayed_pipe")
+    },
     **dict.fromkeys(
         ["host/presence", "components/nodes/offline", "components/nodes/offline_node", "providers/base/offline"], HOSTS
     ),
@@ -356,7 +360,7 @@ AREAS = {
         (ONE_WRITER, TRANSITIONS, DEPLOY),
     ),
     "compose/export/": ["lab/stacks/test_stack_import"],
-    "swarm/transfer/": ["lab/stacks/test_volume_move", WAITING],
+    "swarm/transfer/": ["lab/stacks/test_volume_move", "lab/stacks/test_remote_transfers", WAITING],
     **{
         path: [*OBJECTS, TRANSITIONS]
         for path in (

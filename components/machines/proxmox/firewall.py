@@ -35,5 +35,6 @@ def make(
         data_path_port=settings.cluster.data_path_port,
         shared_address=settings.cluster.virtual_ip is not None,
         files=bool(settings.glusterfs),
+        transfers=True,
         opts=opts,
     )

@@ -53,7 +53,7 @@ MINOR_NOUNS = {
     "CaRotation": "root CA",
     "Claim": "reservation of the VM ID",
     "Cluster": "swarm",
-    "ClusterSettings": "settings of the swarm",
+    "ClusterSettings": "swarm settings",
     "Departure": "membership in the swarm",
     "External": "list of external objects",
     "File": "VM image",

@@ -10,7 +10,9 @@
   checked, as an earlier run may have installed it. ``labels`` apply if the volume is new. Result: ``placed``.
 - ``empty``: install an empty folder or file that has the mode, user and group in ``owner``.
 - ``stage``: only create that folder in the staging directory. Result: its ``path``.
-- ``install``: install the staged copy without a check. Result: ``kept``, whether there was previous data.
+- ``identify``. Result: the ``inode`` of the staged copy, or None.
+- ``install``: install the staged copy without a check, unless the data has that ``inode`` already. Result: ``kept``,
+  whether there was previous data.
 - ``clear``: remove the staging directory.
 
 The previous data is kept under its name plus the suffix ``aside``, and is deleted if that is "". For a volume on a block
@@ -18,11 +20,15 @@ device, ``measure`` and ``install`` also get ``device``, the arguments of ``moun
 
 A service starts with whatever its volume contains, and creates an empty volume if there is none. The staging directory is
 therefore renamed only when all data is on disk; an interrupted copy never appears under the volume's name.
+
+An operation outlives a broken connection, and each one can be repeated. The repeat queues behind it for the same lock, for
+up to ``wait`` seconds.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import hashlib
 import os
@@ -33,11 +39,13 @@ import stat
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from proxmox_swarm.host.remote.shared import claims
 from proxmox_swarm.host.remote.shared.commands import must, run
 from proxmox_swarm.host.remote.shared.polling import attempts
 
@@ -46,23 +54,33 @@ DATA = "_data"
 STAGING_SUFFIX = ".proxmox-swarm-arriving"
 #: Seconds without data after which the sender counts as disconnected. The lock is released soon after.
 RECEIVE_TIMEOUT = 60
-LOCK_TIMEOUT = 90.0
+LOCK_TIMEOUT = 90
+STOP_TIMEOUT = 30.0
+#: Seconds between two lines ``["done", BYTES]`` while contents are read.
+REPORT_INTERVAL = 1.0
 BLOCK = 1 << 20
 ZEROS = bytes(BLOCK)
 TAR = ("tar", "--extract", "--preserve-permissions", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*")
 
 
 @contextlib.contextmanager
-def transfer_lock(root: Path) -> Iterator[None]:
-    """Lock the directory that receives the data, so that it receives only one copy at a time."""
+def transfer_lock(root: Path, timeout: float) -> Iterator[None]:
+    """Lock the directory that receives the data, so that it receives only one copy at a time.
+
+    The call blocks instead of polling, because Linux then serves the waiting processes in order (fs/locks.c,
+    __locks_insert_block). An operation that has lost its connection therefore cannot run after its repeat.
+    """
+
+    def give_up(*_: object) -> None:
+        raise SystemExit("another volume is being copied to this node: wait for it to finish")
+
     handle = os.open(root, os.O_RDONLY)
     try:
-        for _ in attempts(LOCK_TIMEOUT, 0.5):
-            with suppress(BlockingIOError):
-                fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-        else:
-            raise SystemExit("another volume is being copied to this node: wait for it to finish")
+        previous = signal.signal(signal.SIGALRM, give_up)
+        remaining = signal.setitimer(signal.ITIMER_REAL, timeout)
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        signal.setitimer(signal.ITIMER_REAL, *remaining)
+        signal.signal(signal.SIGALRM, previous)
         yield
     finally:
         os.close(handle)
@@ -97,7 +115,8 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
     top = os.fsencode(data)
     digest = hashlib.sha256()
     first_names: dict[tuple[int, int], bytes] = {}
-    entries = size = used = 0
+    entries = size = used = done = 0
+    reported = time.monotonic()
     todo = [top] if data.exists() else []
     while todo:
         path = todo.pop()
@@ -123,6 +142,10 @@ def measure(data: Path, *, contents: bool) -> dict[str, Any]:
                 for offset, block in blocks(path, found.st_size):
                     digest.update(b"%d " % offset)
                     digest.update(block)
+                    done += len(block)
+                    if time.monotonic() - reported >= REPORT_INTERVAL:
+                        print(f'["done", {done}]', flush=True)
+                        reported = time.monotonic()
         todo += sorted(os.path.join(path, entry) for entry in children)  # noqa: PTH118 - bytes
     return {"entries": entries, "size": size, "used": used, "sha256": digest.hexdigest()}
 
@@ -159,8 +182,17 @@ def docker(*argv: str) -> str:
 
 def clear(staged: Path) -> None:
     """Remove the staging directory, which contains received data or the data that was replaced."""
-    if staged.exists():
-        shutil.rmtree(staged)
+    claims.revoke(staged)
+    # A removed container may add files while it stops. Once its folder is deleted, it cannot reach a new one.
+    for _ in attempts(STOP_TIMEOUT, 0.2):
+        try:
+            if staged.exists():
+                shutil.rmtree(staged)
+            return
+        except OSError as error:
+            if error.errno not in (errno.ENOTEMPTY, errno.ENOENT):
+                raise
+    raise SystemExit(f"a process is still writing to {staged}: stop it")
 
 
 def on_timeout(*_: object) -> None:
@@ -175,8 +207,10 @@ def receive(staged: Path, member: str) -> None:
     extracted = staged / "extracted"
     extracted.mkdir()
     signal.signal(signal.SIGALRM, on_timeout)
-    with tempfile.TemporaryFile() as stderr:
-        tar = subprocess.Popen(TAR, cwd=extracted, stdin=subprocess.PIPE, stderr=stderr)
+    with contextlib.ExitStack() as stack:
+        stderr = stack.enter_context(tempfile.TemporaryFile())
+        # Also after a timeout, tar must have exited before the lock lets the next copy use the same directory.
+        tar = stack.enter_context(subprocess.Popen(TAR, cwd=extracted, stdin=subprocess.PIPE, stderr=stderr))
         incoming: Any = sys.stdin.buffer
         outgoing: Any = tar.stdin
         with contextlib.suppress(BrokenPipeError), outgoing as archive:
@@ -227,9 +261,22 @@ def move_away(data: Path, to: Path) -> None:
     must("mv", "--no-target-directory", str(data), str(to), timeout=None)
 
 
+def kept_as(data: Path, volume: str, suffix: str) -> Path:
+    """Return the path at which previous data is kept."""
+    return Path(f"{data.parent}{suffix}", DATA) if volume else Path(f"{data}{suffix}")
+
+
+def inode(path: Path) -> list[int] | None:
+    """Return the device and the inode of a path, which a rename keeps, or None if it is missing."""
+    with suppress(FileNotFoundError):
+        found = path.lstat()
+        return [found.st_dev, found.st_ino]
+    return None
+
+
 def set_aside(data: Path, volume: str, suffix: str) -> None:
     """Rename a path, or make a volume's data a new volume. That volume has no labels, so no Docker stack deletes it."""
-    kept = Path(f"{data.parent}{suffix}", DATA) if volume else Path(f"{data}{suffix}")
+    kept = kept_as(data, volume, suffix)
     if os.path.lexists(kept):
         raise SystemExit(f"cannot keep the previous data as {kept}, which already exists")
     kept.parent.mkdir(mode=0o701, exist_ok=True)
@@ -307,10 +354,12 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
         return {**beside, "free": max(0, beside["free"] - measure(data, contents=False)["used"])}
     if do == "measure":
         return describe(data.resolve(), staged, contents=args["contents"])
+    if do == "identify":
+        return {"inode": inode(staged / DATA)}
     if do == "clear" and not staged.exists():
         return {}
     staged.parent.mkdir(parents=True, exist_ok=True)
-    with transfer_lock(staged.parent):
+    with transfer_lock(staged.parent, args.get("wait", LOCK_TIMEOUT)):
         if do == "receive":
             receive(staged, args["member"])
         elif do == "clear":
@@ -322,6 +371,9 @@ def main(args: dict[str, Any]) -> dict[str, Any]:
             stage_empty(staged, args["owner"])
             return {"path": str((staged / DATA).resolve())}
         elif do == "install":
+            if args.get("inode") and args["inode"] == inode(data) and not (staged / DATA).exists():
+                install(staged, data, volume, args["aside"], args["labels"])  # only the steps after the rename
+                return {"kept": bool(args["aside"]) and os.path.lexists(kept_as(data, volume, args["aside"]))}
             if not (staged / DATA).exists():
                 raise SystemExit("another command has removed the prepared copy")
             if args.get("device"):

@@ -7,16 +7,14 @@ host/remote/volume_data.py.
 from __future__ import annotations
 
 import stat
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData, format_size
+from proxmox_swarm.swarm.transfer.meter import Meter, format_size
+from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData
 
-#: Seconds between two progress lines.
-PROGRESS_INTERVAL = 30.0
 _NEW_FOLDER = (stat.S_IFDIR | 0o755, 0, 0)
 
 
@@ -47,18 +45,21 @@ class Copy:
             data.clear(self.to)
         else:
             say(f"copying {self.source} from {source} to {to}: {self.original}")
-            data.copy(self.source.node, self.original, self.to, _progress(say))
+            data.copy(self.source.node, self.original, self.to, say)
             say("copied; verifying the copy against the original")
-        verified = data.measure(self.source, contents=True)
+        verified = data.measure(self.source, contents=True, meter=self._verifying(self.source, say))
         require_unused()
         aside = "" if self.replace or done else _set_aside(self.to, self.present, say)
-        if not data.place(self.to, verified.sha256, self.labels, aside):
+        if not data.place(self.to, verified.sha256, self.labels, aside, self._verifying(self.to, say)):
             raise SwarmError(
                 f"copying {self.source} to {to}",
                 cause=f"the copy differs from the original on {source}: the data was modified during the move",
                 hint="Stop the process that writes to it, then run this command again.",
             )
         say(f"{self.to} on {to}: {verified}, {'already present' if done else 'copied'} and verified identical")
+
+    def _verifying(self, path: DataPath, say: Callable[[str], None]) -> Meter:
+        return Meter(say, f"{path}: verifying on {path.node.node}", self.original.content_size)
 
 
 @dataclass(frozen=True)
@@ -98,17 +99,3 @@ def _set_aside(to: DataPath, present: Measurement, say: Callable[[str], None]) -
     if present.entries:
         say(f"keeping the previous {to} on {to.node.node} ({present}) as {to.volume or present.path}{suffix}")
     return suffix
-
-
-def _progress(say: Callable[[str], None]) -> Callable[[int], None]:
-    """Return a callback that periodically prints the amount copied."""
-    total, last = 0, time.monotonic()
-
-    def report(size: int) -> None:
-        nonlocal total, last
-        total += size
-        if time.monotonic() - last >= PROGRESS_INTERVAL:
-            last = time.monotonic()
-            say(f"{format_size(total)} copied")
-
-    return report

@@ -1,1 +1,1 @@
-"""Code that remote programs share. If a program imports any of these modules, all of them are sent with it."""
+"""Code that remote programs share. The modules that a program imports are sent with it."""

@@ -186,7 +186,7 @@ class Shop:
             self.schedule()
             self.on_step(call)
 
-    def measure(self, data: DataPath, *, contents: bool = False) -> Measurement:
+    def measure(self, data: DataPath, *, contents: bool = False, meter: object = None) -> Measurement:
         self._step("measure")
         self.world.reach(data.node)
         key = data.node.node, str(data)
@@ -195,13 +195,12 @@ class Shop:
         sizes = len(text), len(text), len(text) * GIB
         return Measurement(*sizes, sha256=digest, path=str(data), owner=owner, **self.disks[data.node.node])
 
-    def copy(self, source: Target, data: Measurement, to: DataPath, passed: Callable[[int], None]) -> None:
+    def copy(self, source: Target, data: Measurement, to: DataPath, say: Callable[[str], None]) -> None:
         text, self.staged[to] = self.data[source.node, data.path], "incomplete"
         self._step("copy")
-        passed(len(text))
         self.staged[to] = text
 
-    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str) -> bool:
+    def place(self, to: DataPath, sha256: str, labels: Mapping[str, str], aside: str, meter: object = None) -> bool:
         self._step("place")
         previous = self.data.get((to.node.node, str(to)), "")
         if self.staged.get(to, previous) != sha256:
