@@ -21,7 +21,7 @@ from proxmox_swarm.toolchain.errors import SourceFailed
 
 #: The password of both servers. Tests search the output for it.
 SECRET = "of-the-store"
-S3_KEYS = {"AWS_ACCESS_KEY_ID": "admin", "AWS_SECRET_ACCESS_KEY": SECRET}
+S3_KEYS = {"AWS_ACCESS_KEY_ID": "admin", "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}
 
 
 @cache

@@ -28,6 +28,8 @@ if [ "$(id -u)" = 0 ] && ! { command -v git && command -v make && python3 -c 'im
   DEBIAN_FRONTEND=noninteractive apt-get install -y -q ca-certificates git make python3-venv
 fi
 """
+#: How long a deployment waits for another run, such as a `deploy` from an application's pipeline.
+LOCK_TIMEOUT = "30m"
 DRIFT = f'{COMMAND} drift --stack "$STACK"'
 
 
@@ -60,4 +62,6 @@ fi
 
 def up(stacks: Sequence[str] = ()) -> str:
     """Return the script that deploys these stacks in order, stopping at the first failure. The default is $STACK."""
-    return "\n".join(f"{COMMAND} up --stack {stack} --yes" for stack in stacks or ['"$STACK"'])
+    return "\n".join(
+        f"{COMMAND} up --stack {stack} --yes --lock-timeout {LOCK_TIMEOUT}" for stack in stacks or ['"$STACK"']
+    )

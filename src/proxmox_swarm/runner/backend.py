@@ -52,10 +52,23 @@ def has_state(stack: Stack) -> bool:
     """
     if not has_backend(stack.project, stack.environment):
         return False
-    if stack.exists():
-        return True
+    if not (exists := stack.exists()):
+        _require_may_be_missing(stack)
+    return exists
+
+
+def with_state(stack: Stack) -> Stack | None:
+    """Return a snapshot of the stack, or None where :func:`has_state` is false. Raises CommandError."""
+    if not has_backend(stack.project, stack.environment):
+        return None
+    if (found := stack.find()) is None:
+        _require_may_be_missing(stack)
+    return found
+
+
+def _require_may_be_missing(stack: Stack) -> None:
     if hints.in_lab() or not _has_project_backend(stack.project, stack.environment):
-        return False
+        return
     raise CommandError(
         f"the backend {stack.backend()} has no stack {stack.name}. Set PULUMI_BACKEND_URL to the backend that has its "
         f"state. If the stack is new, create it with `{hints.pulumi(stack.name, 'stack', 'init')}`"

@@ -8,20 +8,23 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Protocol
 
 from proxmox_swarm.common import effects, interrupts
+from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.providers.workarounds import event_log
-from proxmox_swarm.runner import sessions, temp_folder
-from proxmox_swarm.runner.lock import locked_error, locks_in
+from proxmox_swarm.runner import killed_run, sessions, temp_folder
+from proxmox_swarm.runner.backend_errors import BackendError
+from proxmox_swarm.runner.backend_watch import BackendWatch
+from proxmox_swarm.runner.lock import refusal_in
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.state.resource import Json
 
-POLL_INTERVAL = 0.1
+POLL_INTERVAL = 0.05
 
 
 class Listener(Protocol):
@@ -42,10 +45,13 @@ class PulumiResult:
 
 
 def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> PulumiResult:
-    """Run ``pulumi ARGS`` in its own session, recorded in ``record``. Raises CommandError if the stack is locked.
+    """Run ``pulumi ARGS`` in its own session, recorded in ``record``. Raises Locked, BackendError, DamagedState.
 
     After Ctrl-C, this waits for the running steps to finish and then raises KeyboardInterrupt.
     """
+    is_preview = args[0] == "preview" or "--preview-only" in args
+    if not is_preview:
+        stack.reading.last = None
     with temp_folder.run_temp_folder(record) as folder:
         events, output, errors = folder / "events", folder / "output", folder / "errors"
         recorded = folder / "effects"
@@ -59,30 +65,38 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
             errors.open("wb") as stderr,
             events.open("rb") as file,
             recorded.open("rb") as records,
+            ExitStack() as cleanup,
         ):
-            log = _EventLog(file, records, listener)
+            watch = BackendWatch(stack, cleanup, writes=not is_preview)
+            log = _EventLog(file, records, listener, watch)
             try:
                 with sessions.session(
                     record, command, stack.project, environment, stdout=stdout, stderr=stderr
                 ) as process:
-                    interrupted = _follow(process, log, is_preview=args[0] == "preview" or "--preview-only" in args)
+                    interrupted = _follow(process, log, is_preview=is_preview)
             except KeyboardInterrupt:
                 log.read()  # steps that ended while Pulumi was being stopped
                 raise
-        printed = output.read_text(errors="replace")
-        result = PulumiResult(process.returncode, printed + errors.read_text(errors="replace"), printed, log.effects)
+        printed, complaints = output.read_text(errors="replace"), errors.read_text(errors="replace")
+        result = PulumiResult(process.returncode, printed + complaints, printed, log.effects)
     if interrupted:
         raise KeyboardInterrupt
-    if result.code != 0 and (locks := locks_in(result.output)):  # another run took the lock after our check
-        raise locked_error(stack.name, locks[0])
+    if result.code == 0:
+        if "problem deleting the lock" in complaints:  # the next run of this command would be refused
+            with suppress(CommandError):
+                killed_run.release_lock(stack)
+    elif watch.cause:
+        raise BackendError(stack.name, stack.backend(), watch.cause, in_run=True)
+    elif error := refusal_in(stack.name, complaints) or stack.backend_failure(complaints, in_run=True):
+        raise error
     return result
 
 
 class _EventLog:
     """A reader that passes the complete lines of two growing files to a listener: Pulumi's events, and the effects."""
 
-    def __init__(self, events: IO[bytes], records: IO[bytes], listener: Listener) -> None:
-        self._events, self._records, self._listener = events, records, listener
+    def __init__(self, events: IO[bytes], records: IO[bytes], listener: Listener, watch: BackendWatch) -> None:
+        self._events, self._records, self._listener, self._watch = events, records, listener, watch
         self._rest = {events: b"", records: b""}
         self.effects: list[Json] = []
 
@@ -94,7 +108,8 @@ class _EventLog:
                 self.effects.append(json.loads(line))
                 self._listener.feed(b'{"effect": %b}' % line)
             for line in events:
-                self._listener.feed(line)
+                if not self._watch.takes(line):
+                    self._listener.feed(line)
 
     def _new_lines(self, file: IO[bytes]) -> list[bytes]:
         *lines, self._rest[file] = (self._rest[file] + file.read()).split(b"\n")
@@ -103,6 +118,7 @@ class _EventLog:
     def follow(self, process: subprocess.Popen[bytes]) -> None:
         while process.poll() is None:
             self.read()
+            self._watch.tick()
             time.sleep(POLL_INTERVAL)
         self.read()
 

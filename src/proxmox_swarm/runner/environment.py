@@ -41,9 +41,11 @@ _PROVIDER_SSH_VARIABLES = ("PROXMOX_VE_SSH_AGENT", "PROXMOX_VE_SSH_PRIVATE_KEY",
 def use_environment(stack: str, environment: MutableMapping[str, str]) -> None:
     """Add the variables of the stack's environment file that are not set. Raises CommandError for an invalid file.
 
-    Does nothing in the lab, where ``lab exec`` provides a complete environment.
+    Reads no file in the lab, where ``lab exec`` provides a complete environment for its file backend.
     """
     if stack == hints.LAB or hints.in_lab():
+        if hints.in_lab() and not environment.get(backend_url.URL, "file://").startswith("file://"):
+            backend_url.prepare(environment)
         return
     file = environment_file(stack)
     if file.exists():

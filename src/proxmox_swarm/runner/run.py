@@ -16,6 +16,8 @@ from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.common.plural import counted, form
 from proxmox_swarm.common.steps import BOARD, progress_line
 from proxmox_swarm.runner import engine, killed_run, machines, sessions, state_updates, temp_folder
+from proxmox_swarm.runner.backend_errors import BackendError
+from proxmox_swarm.runner.lock import Locked
 from proxmox_swarm.runner.resource_steps import ResourceSteps
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
@@ -26,6 +28,8 @@ from proxmox_swarm.state import State
 Say = Callable[[str], None]
 #: Asks the user for confirmation after the preview. Raises CommandError if the user declines.
 Confirm = Callable[[str], None]
+#: Seconds for which a run repeats a read of the state while the backend is unreachable.
+PATIENCE = 45.0
 
 
 @dataclass(frozen=True)
@@ -41,31 +45,54 @@ class Run:
 
 
 @contextmanager
-def lock_stack(stack: Stack, say: Say, *, create: bool = False, cancelled: bool = False) -> Iterator[Run | None]:
+def lock_stack(
+    stack: Stack, say: Say, *, create: bool = False, cancelled: bool = False, pulumi_first: bool = False
+) -> Iterator[Run | None]:
     """Lock the stack and stop processes left by a killed run. Yields None if the stack does not exist.
 
     ``create`` creates a missing stack. ``cancelled`` means that the user has confirmed that no other run is in progress.
-    Raises CommandError.
+    ``pulumi_first`` means that the caller changes and asks nothing before it runs Pulumi, which then checks the lock of a
+    remote backend. Raises CommandError.
     """
     folder = run_folder(stack)
-    with local_lock(folder, stack), _unlocked_when_terminated(stack):
+    with local_lock(folder, stack), _unlocked_after_failure(stack):
         record = folder / "session"
+        if record.exists():  # a killed run's Pulumi may be writing the state even now
+            stack.reading.ahead, pulumi_first = None, False
         sessions.end_session(record)
         temp_folder.remove(record)
-        if not stack.exists():
+        stack.reading.patience, stack.reading.say = PATIENCE, say
+        is_remote = stack.state_folder() is None
+        if (is_remote and not pulumi_first) or (not is_remote and stack.exists()):
+            stack.reading.ahead = None
+            _release_lock(stack, say)
+        if (found := stack.find()) is None:
             if not create:
                 yield None
                 return
             stack.create()
-            yield Run(stack, record, State(), say)
-            return
-        if killed_run.release_lock(stack):
-            say(progress_line("lock", "released the stale lock of a killed run", 0))
-        state = stack.state()
-        if state.pending and not cancelled:
-            _require_dead(stack)
+        state = found.state() if found else State()
+        if create and not state.resources:
+            stack.require_never_deployed()
+        if state.pending:  # These steps are cleaned up next, so their run must be dead.
+            _release_lock(stack, say)
+            if not cancelled:
+                _require_dead(stack)
+            stack.require_unchanged(fresh=0)
         _end_orphans(stack, say)
         yield Run(stack, record, state, say)
+
+
+def require_free(stack: Stack) -> None:
+    """Raise Locked if a run that may be alive has the stack."""
+    with local_lock(run_folder(stack), stack):
+        pass
+    stack.stale_locks()
+
+
+def _release_lock(stack: Stack, say: Say) -> None:
+    if killed_run.release_lock(stack):
+        say(progress_line("lock", "released the stale lock of a killed run", 0))
 
 
 def run_folder(stack: Stack) -> Path:
@@ -138,33 +165,41 @@ def say_excluded(excluded: Exclusions, say: Say) -> None:
 def local_lock(folder: Path, stack: Stack) -> Iterator[None]:
     """Allow one run at a time on this machine. A second run would kill the first run's processes as leftovers."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    with (folder / "up.lock").open("a") as lock:
+    with (folder / "up.lock").open("a+") as lock:
         if not try_lock(lock):
-            raise CommandError(
-                f"another run on stack {stack.name} is in progress on this machine. Wait for it, or stop it"
+            lock.seek(0)
+            holder = f" (process {pid})" if (pid := lock.read().strip()).isdigit() else ""
+            raise Locked(
+                f"another run on stack {stack.name} is in progress on this machine{holder}", "Wait for it, or stop it"
             )
+        with suppress(OSError):  # a full disk must not prevent the run
+            os.ftruncate(lock.fileno(), 0)
+            os.write(lock.fileno(), b"%d" % os.getpid())
         yield
 
 
 @contextmanager
-def _unlocked_when_terminated(stack: Stack) -> Iterator[None]:
-    """Release the stack's lock if SIGTERM made us kill Pulumi. The next CI job, on another machine, could not."""
+def _unlocked_after_failure(stack: Stack) -> Iterator[None]:
+    """Release the lock that our Pulumi left after SIGTERM or a failure of the backend. Another machine could not."""
     try:
         yield
-    except interrupts.Terminated:
-        with suppress(CommandError):
-            killed_run.release_lock(stack)
+    except (interrupts.Terminated, BackendError) as error:
+        if not isinstance(error, BackendError) or error.in_run:
+            stack.reading.patience = 0
+            with suppress(CommandError):
+                killed_run.release_lock(stack)
         raise
 
 
 def _require_dead(stack: Stack) -> None:
-    """Raise CommandError if the unfinished run may still be in progress. Pulumi Cloud does not show locks."""
+    """Raise Locked if the unfinished run may still be in progress. Pulumi Cloud does not show locks."""
     if stack.shows_locks():
         return
-    raise CommandError(
+    raise Locked(
         f"an earlier run on stack {stack.name} has not finished, and Pulumi Cloud does not show whether it is still in "
-        "progress. Make sure that it is not running on any machine, then run "
-        f"`{hints.pulumi(stack.name, 'cancel', '--yes')}` and `{hints.command(stack.name, 'repair', '--cancelled')}`"
+        "progress",
+        "Make sure that it is not running on any machine, then run "
+        f"`{hints.pulumi(stack.name, 'cancel', '--yes')}` and `{hints.command(stack.name, 'repair', '--cancelled')}`",
     )
 
 

@@ -26,4 +26,4 @@ def with_secret_values(stack: Stack, settings: Settings, say: Callable[[str], No
             say(f"secret    {name}: running {command.words[0]}")
             with BOARD.paused():
                 values[str(command)] = secret_commands.run(name, command, stack.project, environment)
-    return Stack(stack.name, stack.project, {**environment, **secret_commands.encode_values(values)})
+    return stack.with_environment({**environment, **secret_commands.encode_values(values)})

@@ -57,15 +57,18 @@ def session(
 
 
 def run(
-    command: Sequence[str], folder: Path, environment: Mapping[str, str], **options: Any
+    command: Sequence[str], folder: Path, environment: Mapping[str, str], timeout: float | None = None, **options: Any
 ) -> subprocess.CompletedProcess[str]:
-    """Run a Pulumi command that changes no machine, in the caller's terminal. An interrupt stops it and its plugins."""
+    """Run a Pulumi command that changes no machine, in the caller's terminal. An interrupt stops it and its plugins.
+
+    Raises TimeoutExpired after it has stopped a command that took longer than ``timeout`` seconds.
+    """
     with interrupts.deferred() as release:
         with subprocess.Popen(command, cwd=folder, env=environment, text=True, **options) as process:
             try:
                 release()
-                output, errors = process.communicate()
-            except KeyboardInterrupt:
+                output, errors = process.communicate(timeout=timeout)
+            except (KeyboardInterrupt, subprocess.TimeoutExpired):
                 _cancel(process)
                 end_orphans(folder)
                 raise

@@ -246,6 +246,7 @@ def test_the_program_continues_only_on_the_continue_verdict(tmp_path, monkeypatc
 def test_a_state_that_is_not_in_a_local_file_is_exported_once_before_and_once_after(pulumi, fake, monkeypatch):
     seen = []
     monkeypatch.setattr(Stack, "_state_in_file", lambda _: None)
+    monkeypatch.setattr("proxmox_swarm.runner.stack.FRESH", 600)
     up(pulumi.stack, print, report=lambda stack, _: seen.extend([stack.outputs(), stack.deployment()]))
     assert [call["words"][:2] for call in pulumi.calls] == [["stack", "export"]] * 2
     assert seen == [pulumi.outputs, pulumi.state]

@@ -63,7 +63,7 @@ def test_a_concurrent_run_is_refused(pulumi: FakePulumi, monkeypatch: pytest.Mon
             assert holder.stdout is not None
             assert holder.stdout.readline() == b"alone\n"
             for command in (up.up, destroy.destroy):
-                with golden.raises(CommandError, "prod"):
+                with golden.raises(CommandError, "prod", str(holder.pid), volatile=rf"\b{holder.pid}\b"):
                     command(pulumi.stack, print)
         finally:
             holder.kill()

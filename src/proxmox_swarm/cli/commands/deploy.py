@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import shlex
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from proxmox_swarm.cli.lock_timeout import LockTimeoutOption, seconds
 from proxmox_swarm.cli.options import DEFAULT_STACK, ChangedStackOption, YesOption, confirmation, pairs, say, say_stderr
 from proxmox_swarm.cli.output.display import showing
 from proxmox_swarm.cli.output.json_output import JsonOption, print_json, text_to_stderr
@@ -29,6 +31,7 @@ def deploy_command(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Show the plan, and deploy nothing.")] = False,
     stack: ChangedStackOption = DEFAULT_STACK,
     yes: YesOption = False,
+    lock_timeout: LockTimeoutOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Build and deploy one Docker stack, with the secrets and networks that it needs.
@@ -41,9 +44,13 @@ def deploy_command(
         text_to_stderr(as_json=as_json),
         showing("deploy", name, lambda: hints.command(stack, "deploy", name, *options)),
     ):
-        from proxmox_swarm.operations.stacks.deploy import deploy
+        from proxmox_swarm.operations.context import exporting_ahead
 
-        plan = deploy(stack, name, variables, say, confirm, dry_run=dry_run)
+        wait = seconds(stack, lock_timeout)
+        with nullcontext() if confirm or dry_run or variables else exporting_ahead(stack) as ahead:
+            from proxmox_swarm.operations.stacks.deploy import deploy
+
+            plan = deploy(stack, name, variables, say, confirm, dry_run=dry_run, wait=wait, ahead=ahead)
     if as_json:
         from proxmox_swarm.plan.render import as_data
 

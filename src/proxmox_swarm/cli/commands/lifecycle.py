@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from proxmox_swarm.cli.lock_timeout import LockTimeoutOption, seconds
 from proxmox_swarm.cli.options import (
     DEFAULT_STACK,
     PULUMI_OPTIONS,
@@ -57,6 +58,7 @@ def up(
     yes: YesOption = False,
     remove: RemoveOption = None,
     allow_data_loss: AllowDataLossOption = None,
+    lock_timeout: LockTimeoutOption = None,
     as_json: JsonOption = False,
     leave: LeaveOption = None,
     in_lab: Annotated[bool, typer.Option("--in-lab", hidden=True)] = False,
@@ -73,6 +75,7 @@ def up(
     with text_to_stderr(as_json=as_json), _showing_up(stack, nodes, options):
         from proxmox_swarm.operations.context import is_only_in_lab
 
+        wait = seconds(stack, lock_timeout)
         if stack == hints.LAB or in_lab or is_only_in_lab(stack):
             from proxmox_swarm.operations.lab.bring_up import bring_up  # production commands do not import the lab
 
@@ -80,7 +83,7 @@ def up(
             confirm = None
         else:
             confirm = confirmation(stack, yes=yes)
-        result = _up(stack, nodes, options, confirm, remove or [], as_json=as_json)
+        result = _up(stack, nodes, options, confirm, remove or [], as_json=as_json, wait=wait)
     if as_json:
         print_json(0, result)
 
@@ -98,6 +101,7 @@ def _up(
     remove: Sequence[str] = (),
     *,
     as_json: bool = False,
+    wait: float = 0,
 ) -> dict[str, object]:
     result: dict[str, object] = {}
 
@@ -129,6 +133,7 @@ def _up(
             remove=remove,
             ask=ask if confirm is not None else None,
             report=report,
+            wait=wait,
         )
     return result
 

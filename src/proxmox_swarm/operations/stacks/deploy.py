@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
@@ -14,11 +15,10 @@ from proxmox_swarm.common.finding import refusals_in
 from proxmox_swarm.compose import full_names
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared
 from proxmox_swarm.operations.context import prepare_run
-from proxmox_swarm.operations.plan import plan_of_preview
 from proxmox_swarm.operations.stacks.selection import select_stacks
-from proxmox_swarm.plan.model import Plan
-from proxmox_swarm.plan.render import as_text
 from proxmox_swarm.project.compose_files import read_compose_files
+from proxmox_swarm.runner import attempts
+from proxmox_swarm.runner.background import Background
 from proxmox_swarm.runner.declared import current_settings, is_in_program, require_in_file
 from proxmox_swarm.runner.environment import use_environment
 from proxmox_swarm.runner.operations import confirmation
@@ -30,19 +30,49 @@ from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.resource import Json
 from proxmox_swarm.toolchain import docker_cli
 
+if TYPE_CHECKING:
+    from proxmox_swarm.plan.model import Plan
+
 
 class _DryRun(Exception):
     """The signal that the plan was shown, and the run ends."""
 
 
 def deploy(
-    stack: str, name: str, env: Mapping[str, str], say: Say, confirm: Confirm | None, *, dry_run: bool
+    stack: str,
+    name: str,
+    env: Mapping[str, str],
+    say: Say,
+    confirm: Confirm | None,
+    *,
+    dry_run: bool,
+    wait: float = 0,
+    ahead: Background | None = None,
 ) -> Plan | None:
     """Deploy a Docker stack, and the stacks in its ``after`` that are down. Raises CommandError.
 
     ``env`` is saved under the lock before the deployment starts, because a failed one may have applied part of it.
+    The run waits up to ``wait`` seconds for the lock. ``ahead`` is an export of the state that has already started.
     Returns the plan, if one was shown.
     """
+
+    def attempt(is_first: bool) -> Plan | None:
+        return _deploy(stack, name, env, say, confirm, dry_run=dry_run, is_first=is_first, ahead=ahead)
+
+    return attempts.repeat(attempt, lambda: prepare_run(stack, say), say, wait)
+
+
+def _deploy(
+    stack: str,
+    name: str,
+    env: Mapping[str, str],
+    say: Say,
+    confirm: Confirm | None,
+    *,
+    dry_run: bool,
+    is_first: bool,
+    ahead: Background | None,
+) -> Plan | None:
     use_environment(stack, os.environ)  # `include` may use its variables
     project, file = Path.cwd(), Path.cwd() / f"Pulumi.{stack}.yaml"
     if stack == hints.LAB:
@@ -64,6 +94,9 @@ def deploy(
     plan: Plan | None = None
 
     def describe(stack: str, preview: Json, state: State) -> str:
+        from proxmox_swarm.operations.plan import plan_of_preview  # `deploy --yes` shows no plan
+        from proxmox_swarm.plan.render import as_text
+
         nonlocal plan
         plan = plan_of_preview(stack, preview, state)
         return as_text(plan)
@@ -88,7 +121,9 @@ def deploy(
                 _save(file, name, env, say)
             unsaved = {}
         fill_running_registry(own.values(), say)
-    with lock_stack(prepare_run(stack, say), say) as run, suppress(_DryRun):
+    opened = prepare_run(stack, say)
+    opened.reading.ahead = ahead
+    with lock_stack(opened, say, pulumi_first=is_first and not (shows_plan or env)) as run, suppress(_DryRun):
         if run is None:
             raise CommandError(hints.not_up_yet(stack))
         deployed = run.state.named(Kind.STACK)

@@ -11,9 +11,11 @@ from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.steps import BOARD, progress_line
 from proxmox_swarm.runner import engine
+from proxmox_swarm.runner.backend_errors import BackendError, DamagedState
 from proxmox_swarm.runner.inline_refresh import InlineRefresh
 from proxmox_swarm.runner.known_hosts import pin
 from proxmox_swarm.runner.lab_kernel import virtual_ip_warning
+from proxmox_swarm.runner.lock import Locked
 from proxmox_swarm.runner.progress import Progress
 from proxmox_swarm.runner.run import Run
 from proxmox_swarm.runner.scope import (
@@ -30,10 +32,13 @@ def apply(
     run: Run, settings: Settings, excluded: Exclusions, options: Sequence[str], inline: InlineRefresh | None = None
 ) -> None:
     """Run ``pulumi up``. The error of a failed run names the services that are down."""
+    run.stack.require_unchanged()
     progress = Progress(settings, run.say, warned=run.warned)
     try:
         with BOARD.phase("apply", "applying the settings to the cluster"):
             _up_skipping_failed_workloads(run, progress, excluded, options, inline)
+    except (Locked, BackendError, DamagedState):  # no service is at fault
+        raise
     except CommandError as error:
         down = []
         with suppress(CommandError, OSError):  # the first error is the one to report
@@ -59,6 +64,9 @@ def _up_skipping_failed_workloads(
         failed_before = set(progress.failed_urns)
         try:
             _pulumi_up(run, progress, excluded, [*exclude_options, *options], inline if failure is None else None)
+        except (Locked, BackendError, DamagedState) as error:
+            # A new attempt would run a failed job again.
+            raise error if failure is None else CommandError(f"{failure}\n{error}") from None
         except CommandError as error:
             failure, new = error, progress.failed_urns - failed_before
             if not failed_workloads.can_continue(new, [*excluded.options, *options]):
@@ -73,7 +81,8 @@ def _up_skipping_failed_workloads(
             continue
         if failure is not None:
             if removals := failed_workloads.removals(progress.failed_urns, run.stack.state()):
-                _pulumi_up(run, progress, excluded, [*removals, *options])
+                with suppress(Locked):  # the next run removes them
+                    _pulumi_up(run, progress, excluded, [*removals, *options])
             raise failure
         return
 

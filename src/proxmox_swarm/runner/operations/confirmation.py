@@ -35,6 +35,8 @@ def run_silent_preview(run: Run, settings: Settings, options: Sequence[str], run
         "--show-replacement-steps",
         *(option for option in options if option not in UP_ONLY_OPTIONS),
     ]
+    if run.stack.reading.last is None:  # `apply` checks that the plan's state is still the current one
+        run.stack.deployment()
     with BOARD.phase("plan", "comparing the settings with the cluster"):
         result = runner(run.stack, run.record, args, ResourceSteps(run.say, changes=False))
     progress = Progress(settings, run.say)

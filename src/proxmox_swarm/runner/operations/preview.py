@@ -53,7 +53,7 @@ def preview(
     settings require a change to an excluded node that cannot be postponed.
     """
     settings = current_settings(stack)
-    excluded, state = Exclusions(), stack.state()
+    excluded, state = Exclusions(), stack.state().copy()
     settings = with_recorded(settings, state)
     renamed = renamed_nodes.pending_renames(settings, state)
     renamed_nodes.record_renames(state, renamed)

@@ -18,7 +18,7 @@ from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.common.steps import progress_line
-from proxmox_swarm.runner import engine, machines, state_updates
+from proxmox_swarm.runner import attempts, engine, machines, state_updates
 from proxmox_swarm.runner.declared import current_settings, is_in_program
 from proxmox_swarm.runner.environment import has_proxmox_credentials
 from proxmox_swarm.runner.inline_refresh import Drifted, InlineRefresh
@@ -84,34 +84,39 @@ def up(
     ask: Ask | None = None,
     report: Report | None = None,
     describe: Describe | None = None,
+    wait: float = 0,
 ) -> None:
     """Bring a stack to its declared state; ``options`` go to ``pulumi up``. Raises CommandError, ProxmoxError.
 
     Nodes in ``exclude`` and nodes on offline hosts are left unchanged. ``confirm`` is called after the plan from
     ``describe`` is printed. A protected node that is no longer declared is deleted only if it is in ``remove``, or if
-    the user types its name at the ``ask`` prompt.
+    the user types its name at the ``ask`` prompt. The run waits up to ``wait`` seconds for the lock.
     """
-    if is_in_program(stack.project, stack.name) and not stack.exists():
-        stack.create()  # The program may read other stacks of the backend.
-    settings = current_settings(stack)
-    stack = with_secret_values(stack, settings, say)
-    with lock_stack(stack, say, create=True) as run:
-        if run is None:
-            raise AssertionError("lock_stack(create=True) creates the stack")
-        job = _Job(run, with_recorded(settings, run.state), options, run.state)
-        _record_renamed_nodes(job)
-        _record_renamed_hosts(job)
-        _exclude_nodes(job, exclude)
-        _check_prerequisites(job)
-        _refresh(job)
-        try:
-            _review(job, remove, ask, describe, confirm)
-            _apply(job, load_clients=report is not None)
-        except Drifted as drift:  # Pulumi stopped before it changed anything
-            _refresh_and_repair(job, refreshed=drift.stored)
-            _review(job, remove, ask, describe, confirm)
-            _apply(job, load_clients=report is not None)
-        _finish(job, report)
+
+    def attempt(is_first: bool) -> None:
+        if is_in_program(stack.project, stack.name) and not stack.exists():
+            stack.create()  # The program may read other stacks of the backend.
+        settings = current_settings(stack)
+        pulumi_first = is_first and confirm is None
+        with lock_stack(with_secret_values(stack, settings, say), say, create=True, pulumi_first=pulumi_first) as run:
+            if run is None:
+                raise AssertionError("lock_stack(create=True) creates the stack")
+            job = _Job(run, with_recorded(settings, run.state), options, run.state)
+            _record_renamed_nodes(job)
+            _record_renamed_hosts(job)
+            _exclude_nodes(job, exclude)
+            _check_prerequisites(job)
+            _refresh(job)
+            try:
+                _review(job, remove, ask, describe, confirm)
+                _apply(job, load_clients=report is not None)
+            except Drifted as drift:  # Pulumi stopped before it changed anything
+                _refresh_and_repair(job, refreshed=drift.stored)
+                _review(job, remove, ask, describe, confirm)
+                _apply(job, load_clients=report is not None)
+            _finish(job, report)
+
+    attempts.repeat(attempt, lambda: stack, say, wait)
 
 
 def _record_renamed_nodes(job: _Job) -> None:
