@@ -68,7 +68,7 @@ def exporting_ahead(name: str) -> Iterator[Background | None]:
                 Path.cwd(), environment
             ):
                 use_tools(environment)
-                export = Background(Stack(name, Path.cwd(), environment), "stack", "export")
+                export = Stack(name, Path.cwd(), environment).start("stack", "export")
     try:
         yield export
     finally:

@@ -19,7 +19,7 @@ _BACKEND = re.compile(
     r"|blob \(key |unable to open (?:bucket|state)|problem deleting the lock|performing HTTP request|\[5\d\d\] "
 )
 #: The start of an engine's error about the backend. A provider's error may quote any text, such as a container's log.
-_ENGINE = re.compile(r"(?:pre|post)-step event returned an error: |failed to save snapshot")
+_ENGINE = re.compile(r"(?:pre-step|post-step|resource complete) event returned an error: |failed to save snapshot")
 #: The failure of a program that reads its own state. If Pulumi cannot list the bucket, it misses a compressed state.
 _OWN_STATE = re.compile(r"invoke of pulumi:pulumi:readStack\w+ failed: (.*)")
 #: The errors of Go's decoders. An error of the storage has the prefix ``blob``.
@@ -42,7 +42,7 @@ class BackendError(CommandError):
         """Create the error. ``in_run`` means that an operation such as ``pulumi up`` failed, and not a read."""
         self.cause = without_credentials(cause.strip().removeprefix("error: "))
         self.in_run, self.is_transient = in_run, bool(_TRANSIENT.search(cause))
-        self.is_unsaved = bool(re.search(rf"{_SAVING}|-step event", cause))
+        self.is_unsaved = bool(re.search(rf"{_SAVING}|event returned an error", cause))
         action = "save" if self.is_unsaved else "access"
         super().__init__(
             f"cannot {action} the state of stack {stack} in the backend {without_credentials(backend)}. "

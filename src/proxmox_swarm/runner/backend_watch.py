@@ -55,7 +55,7 @@ class BackendWatch:
         elif is_due and self._writes and not self._held:
             self._since = time.monotonic()
             if (folder := self._stack.state_folder()) is None:
-                self._check = Background(self._stack, *NO_DOWNLOAD)
+                self._check = self._stack.start(*NO_DOWNLOAD)
             else:
                 with suppress(OSError):
                     if shutil.disk_usage(folder).free < MIN_FREE:

@@ -5,21 +5,19 @@ from __future__ import annotations
 import os
 import subprocess
 import tempfile
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from proxmox_swarm.runner.stack import Stack
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 
 class Background:
     """A running subcommand. The caller must close it."""
 
-    def __init__(self, stack: Stack, *args: str) -> None:
+    def __init__(self, command: Sequence[str], folder: Path, environment: Mapping[str, str]) -> None:
         self._output, self._errors = tempfile.TemporaryFile(), tempfile.TemporaryFile()  # noqa: SIM115 - see close
         self._process = subprocess.Popen(
-            stack.command(*args),
-            cwd=stack.project,
-            env=stack.environment,
+            command,
+            cwd=folder,
+            env=environment,
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=self._errors,

@@ -110,6 +110,10 @@ class Stack:
             raise self.failed(args[0], result.stderr + result.stdout)
         return result.stdout
 
+    def start(self, *args: str) -> Background:
+        """Start a subcommand that only reads, without waiting for it."""
+        return Background(self.command(*args), self.project, self.environment)
+
     def _read(
         self, command: list[str], folder: Path, environment: Mapping[str, str]
     ) -> subprocess.CompletedProcess[str]:

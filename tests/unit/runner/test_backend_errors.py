@@ -60,6 +60,7 @@ def test_a_state_that_cannot_be_saved_blames_no_service(pulumi: FakePulumi) -> N
     ("message", "is_backend"),
     [
         (UNSAVED, True),
+        (UNSAVED.replace("post-step", "resource complete"), True),
         ("pre-step event returned an error: failed to save snapshot: write: no space left on device", True),
         (f"post-step event returned an error: performing HTTP request: {REFUSED}", True),
         ("post-step event returned an error: failed to save snapshot: x: snapshot integrity failure", False),

@@ -9,6 +9,7 @@ import pytest
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import deploy
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import edit
 from proxmox_swarm.state import State
 from tests import golden
@@ -28,13 +29,13 @@ def project(tmp_path, monkeypatch):
         project.file.write_text(text)
 
     @contextmanager
-    def lock(*_):
+    def lock(*_, **__):
         if project.is_locked:
             raise CommandError("locked")
         yield SimpleNamespace(state=State())
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(deploy, "prepare_run", lambda *_: None)
+    monkeypatch.setattr(deploy, "prepare_run", lambda *_: Stack("prod", tmp_path, {}))
     monkeypatch.setattr(deploy, "lock_stack", lock)
     monkeypatch.setattr(deploy, "run_deploy", lambda *args: project.runs.append((*args[2], project.file.read_text())))
     project.add = add
