@@ -17,15 +17,15 @@ _SAVING = r"failed to save snapshot|writing snapshot|An IO error occurred while 
 _BACKEND = re.compile(
     rf"{_SAVING}|saving update info|saving backup|failed to load (?:checkpoint|stack tags)|could not list bucket"
     r"|blob \(key |unable to open (?:bucket|state)|problem deleting the lock|performing HTTP request|\[5\d\d\] "
+    r'|operation error S3: |read "\.pulumi/|\bpq: |driver: bad connection'
 )
 #: The start of an engine's error about the backend. A provider's error may quote any text, such as a container's log.
 _ENGINE = re.compile(r"(?:pre-step|post-step|resource complete) event returned an error: |failed to save snapshot")
 #: The failure of a program that reads its own state. If Pulumi cannot list the bucket, it misses a compressed state.
 _OWN_STATE = re.compile(r"invoke of pulumi:pulumi:readStack\w+ failed: (.*)")
-#: The errors of Go's decoders. An error of the storage has the prefix ``blob``.
+#: The errors of decoding (pkg/resource/stack/checkpoint.go). Without its prefix, "EOF" may be a broken download.
 _DAMAGED = re.compile(
-    r"failed to load checkpoint: (?:place \d: )?"
-    r"(?:unexpected (?:EOF|end of JSON)|EOF|invalid character|json: |flate: |gzip: |zstd: |CRC check failed)"
+    r"failed to load checkpoint: (?:place \d: |unexpected end of JSON|invalid character|flate: |gzip: )"
 )
 _TRANSIENT = re.compile(
     r"connection (?:refused|reset|timed out)|timeout|deadline exceeded|no route to host|network is unreachable|\bEOF\b"

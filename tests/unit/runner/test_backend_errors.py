@@ -111,8 +111,15 @@ def test_a_damaged_state_names_its_backup(tmp_path: Path, cause: str) -> None:
         scripted(tmp_path, f"error: failed to load checkpoint: place 1: {cause}").state()
 
 
-def test_a_broken_download_is_not_taken_for_damage(tmp_path: Path) -> None:
-    output = 'error: failed to load checkpoint: blob (key "prod.json") (code=Unknown): unexpected EOF'
+@pytest.mark.parametrize(
+    "output",
+    [
+        'error: failed to load checkpoint: blob (key "prod.json") (code=Unknown): unexpected EOF',
+        "error: failed to load checkpoint: EOF",
+        'error: read ".pulumi/meta.yaml": operation error S3: GetObject, request send failed: EOF',
+    ],
+)
+def test_a_broken_download_is_not_taken_for_damage(tmp_path: Path, output: str) -> None:
     assert isinstance(scripted(tmp_path).failed("stack", output), BackendError)
 
 
