@@ -268,3 +268,23 @@ def test_two_waiting_runs_each_start_from_the_state_of_the_run_before(workstatio
         waiter.join()
     assert all(os.uname().nodename in lines[0] for lines in said.values())
     assert (sorted(based_on), runs(stack)) == ([2, 3], 4)
+
+
+def test_a_full_disk_is_reported_as_the_backends_failure(workstation: Workstation, tmp_path: Path, capsys) -> None:
+    (disk := tmp_path / "disk").mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "state", disk], check=True)
+    try:
+        stack, said = deployed(workstation, f"file://{disk}"), []
+        (stack.project / "__main__.py").write_text(PROGRAM + 'pulumi.export("large", "x" * 100_000)')
+        at(stack.project, "write", lambda: subprocess.run(["cp", "/dev/zero", disk / "filler"], check=False))
+        with pytest.raises(BackendError, match="no space left"):
+            up(stack, said)
+        assert said == []
+        assert capsys.readouterr().err.count(str(disk)) == 1
+        (disk / "filler").unlink()
+        with pytest.raises(DamagedState) as raised:  # Pulumi has replaced the file with the part that it could write
+            up(stack)
+        subprocess.run(["sh", "-c", re.findall(r"`(cp .*?)`", str(raised.value))[0]], check=True)
+        assert up(stack) == 1
+    finally:
+        subprocess.run(["umount", disk], check=True)

@@ -5,8 +5,12 @@ Pulumi reports both only as text. The patterns are from pkg/backend (snapshot.go
 
 from __future__ import annotations
 
+import gzip
+import json
 import re
 import shlex
+import zlib
+from contextlib import suppress
 from pathlib import Path
 
 from proxmox_swarm.common import hints, manual
@@ -28,10 +32,12 @@ _DAMAGED = re.compile(
     r"failed to load checkpoint: (?:place \d: |unexpected end of JSON|invalid character|flate: |gzip: )"
 )
 _TRANSIENT = re.compile(
-    r"connection (?:refused|reset|timed out)|timeout|deadline exceeded|no route to host|network is unreachable|\bEOF\b"
+    r"connection (?:refused|reset|timed out)|timeout|deadline exceeded|no route|network is unreachable|\bEOF\b"
     r"|broken pipe|bad connection|closed network connection|server misbehaving|StatusCode: 5|\[5\d\d\] "
     r"|database system is|terminating connection|unknown stack"
 )
+#: The first bytes of a compressed file. Python cannot check one in the second format.
+_GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 _CREDENTIALS = re.compile(r"(?<=://)([^/:@\s]*):[^@\s/]*(?=@)|([?&](?:password|sig)=)[^&\s\"]*")
 
 
@@ -86,10 +92,9 @@ def is_damage(cause: str) -> bool:
 def damaged(stack: str, project: str, backend: str, problem: str, folder: Path | None) -> DamagedState:
     """Return the error that leads from an unusable state file to its backup. ``folder`` is that of a file backend."""
     files = f".pulumi/stacks/{project}"
-    backups = [*(folder / files).glob(f"{stack}.json*.bak")] if folder else []
-    if backups:
-        newest = max(backups, key=lambda file: file.stat().st_mtime_ns)
-        steps = f"Run `{shlex.join(['cp', str(newest), str(newest.with_suffix(''))])}`"
+    if folder and (backup := _newest_backup(folder, project, stack)):
+        state = folder / files / f"{stack}.json{backup.name.rpartition('.json')[2].removesuffix('.bak')}"
+        steps = f"Run `{shlex.join(['cp', str(backup), str(state)])}`"
     else:
         steps = (
             f"In the backend's folder {files}, copy the newer of {stack}.json.gz.bak and {stack}.json.bak to the same "
@@ -100,6 +105,22 @@ def damaged(stack: str, project: str, backend: str, problem: str, folder: Path |
         f"version as a backup. {steps}, then run `{hints.up(stack)}`. For the commands, and for older backups, see "
         f"{manual.page('state#restore-a-damaged-state')}"
     )
+
+
+def _newest_backup(folder: Path, project: str, stack: str) -> Path | None:
+    """Return the newest complete copy of a state in a file backend. On a full disk, Pulumi truncates the copies too."""
+    copies = [
+        *(folder / ".pulumi" / "stacks" / project).glob(f"{stack}.json*.bak"),
+        *(folder / ".pulumi" / "history" / project / stack).glob("*.checkpoint.json*"),
+    ]
+    for file in sorted(copies, key=lambda file: file.stat().st_mtime_ns, reverse=True):
+        with suppress(OSError, EOFError, ValueError, zlib.error):
+            data = file.read_bytes()
+            if data.startswith(_ZSTD) or "checkpoint" in json.loads(
+                gzip.decompress(data) if data.startswith(_GZIP) else data
+            ):
+                return file
+    return None
 
 
 def emptied(stack: str, project: str, backend: str) -> DamagedState:

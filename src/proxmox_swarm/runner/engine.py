@@ -81,12 +81,12 @@ def run(stack: Stack, record: Path, args: Sequence[str], listener: Listener) -> 
         result = PulumiResult(process.returncode, printed + complaints, printed, log.effects)
     if interrupted:
         raise KeyboardInterrupt
+    if watch.cause:  # Pulumi 3.259 exits with 0 if the write that failed was that of the stack's outputs.
+        raise BackendError(stack.name, stack.backend(), watch.cause, in_run=True)
     if result.code == 0:
         if "problem deleting the lock" in complaints:  # the next run of this command would be refused
             with suppress(CommandError):
                 killed_run.release_lock(stack)
-    elif watch.cause:
-        raise BackendError(stack.name, stack.backend(), watch.cause, in_run=True)
     elif error := refusal_in(stack.name, complaints) or stack.backend_failure(complaints, in_run=True):
         raise error
     return result

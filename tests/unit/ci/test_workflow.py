@@ -256,3 +256,9 @@ def test_the_plan_job_installs_packages_only_as_root_and_only_if_needed(init, tm
 def test_the_cache_key_of_a_clone_is_a_file_that_exists():
     layout = Layout.of(Path(__file__).parents[3])
     assert layout.clone and (layout.repository / layout.versions).is_file()
+
+
+@pytest.mark.parametrize("forge", KINDS)
+def test_a_deployment_waits_for_the_lock(init, forge):
+    init(forge, "--runner", "swarm")
+    assert "--yes --lock-timeout 30m" in script_of(forge, "up")

@@ -46,10 +46,11 @@ def no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("proxmox_swarm.runner.stack.RETRY_PAUSE", 0)
 
 
-def test_a_state_that_cannot_be_saved_blames_no_service(pulumi: FakePulumi) -> None:
+@pytest.mark.parametrize("code", [255, 0])
+def test_a_state_that_cannot_be_saved_blames_no_service(pulumi: FakePulumi, code: int) -> None:
     said: list[str] = []
     event = {"diagnosticEvent": {"severity": "error", "urn": SERVICE, "message": f"<{{%reset%}}>{UNSAVED}\n"}}
-    pulumi.events, pulumi.codes = f"{json.dumps(event)}\n" * 2, {"up": 255}
+    pulumi.events, pulumi.codes = f"{json.dumps(event)}\n" * 2, {"up": code}
     with golden.raises(BackendError, str(pulumi.backend), REFUSED):
         up(pulumi.stack, said.append)
     assert len(pulumi.command_lines("up")) == 1
@@ -164,3 +165,19 @@ def test_a_full_disk_is_named_once_and_replaces_the_steps_until_pulumi_continues
             assert not watch.takes(b"{}")
             assert step.doing == "own"
     golden.check(capsys.readouterr().err, "file:///state")
+
+
+def test_the_advice_skips_copies_that_are_damaged_too(tmp_path: Path) -> None:
+    whole, history = b'{"version": 3, "checkpoint": {}}', "history/swarm/prod/prod-{}.checkpoint.json"
+    files = {
+        history.format(1): whole,
+        history.format(2): whole,
+        history.format(3): b"",
+        "stacks/swarm/prod.json.bak": whole[:9],
+    }
+    for age, (name, content) in enumerate(files.items()):
+        (file := tmp_path / ".pulumi" / name).parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content)
+        os.utime(file, (age, age))
+    error = backend_errors.damaged("prod", "swarm", tmp_path.as_uri(), "", tmp_path)
+    assert f"`cp {tmp_path}/.pulumi/{history.format(2)} {tmp_path}/.pulumi/stacks/swarm/prod.json`" in str(error)
