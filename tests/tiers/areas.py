@@ -62,6 +62,7 @@ RUNNER = [
     *RUNS,
     "contract/test_declared_in_python",
     "contract/test_shared_state",
+    "contract/test_state_backend",
     "contract/test_inline_refresh",
     UPGRADE,
 ]

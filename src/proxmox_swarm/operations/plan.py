@@ -19,14 +19,14 @@ from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.plan.read import OPTIONS, read
 from proxmox_swarm.plan.render import NO_STATE, as_text
 from proxmox_swarm.plan.services import unfinished_update_warnings
-from proxmox_swarm.runner.backend import has_state
+from proxmox_swarm.runner.backend import with_state
 from proxmox_swarm.runner.empty_state import preview_without_state
 from proxmox_swarm.runner.environment import ensure_loopback, pulumi_home, use_tools
 from proxmox_swarm.runner.operations.preview import Refresh
 from proxmox_swarm.runner.operations.preview import preview as run_preview
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.run import Say
-from proxmox_swarm.runner.stack import Stack
+from proxmox_swarm.runner.stack import Reading, Stack
 from proxmox_swarm.runner.virtualenv import require_virtualenv
 from proxmox_swarm.state import State
 from proxmox_swarm.state.resource import Json
@@ -42,6 +42,7 @@ def preview_stack(
     say: Say,
     say_stderr: Say,
     effects_file: str = "",
+    reading: Reading | None = None,
 ) -> int:
     """Preview a stack, even one without a state, and return Pulumi's exit status. ``output`` receives its output."""
     enter_stack(name)
@@ -50,14 +51,15 @@ def preview_stack(
     require_optional(Path.cwd(), name)
     tools = use_tools(os.environ, say_stderr, to_run=name)
     stack = Stack(name, Path.cwd(), {**os.environ, effects.VARIABLE: effects_file})
-    if not has_state(stack):
+    stack.reading = reading or stack.reading
+    if (found := with_state(stack)) is None:
         if exclude:
             raise CommandError(f"{', '.join(exclude)} cannot be excluded: stack {name} has no nodes yet")
         if output is None:  # a caller that captures the output parses it as JSON
             (say_stderr if {"--json", "-j"} & {*options} else say)(f"{name}: {NO_STATE}")
         return preview_without_state(stack, tools, options, output)
     tools.link_plugins(pulumi_home(os.environ))
-    return run_preview(stack, say_stderr, exclude=exclude, options=options, output=output, refresh=refresh)
+    return run_preview(found, say_stderr, exclude=exclude, options=options, output=output, refresh=refresh)
 
 
 def describe(name: str, preview: Json, state: State) -> str:
@@ -76,7 +78,7 @@ REFRESH = "--refresh"
 
 def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
     """Build a stack's plan. ``options`` are passed to `pulumi preview`. Raises CommandError if the preview fails."""
-    refresh = Refresh()
+    refresh, reading = Refresh(), Reading()
     with tempfile.TemporaryFile() as output, tempfile.NamedTemporaryFile("r") as recorded:
         status = preview_stack(
             name,
@@ -87,12 +89,14 @@ def make_plan(name: str, exclude: list[str], *options: str, say: Say) -> Plan:
             say=say,
             say_stderr=say,
             effects_file=recorded.name,
+            reading=reading,
         )
         output.seek(0)
         preview, records = output.read().decode(), effects.records(recorded.read())
-    stack = Stack(name, Path.cwd(), os.environ)
-    state_exists = has_state(stack)
-    state = stack.state() if state_exists else State()
+    if reading.last is None and (stack := with_state(Stack(name, Path.cwd(), os.environ))):
+        reading = stack.reading
+    state_exists = reading.last is not None
+    state = State.from_deployment(reading.last[0]) if reading.last else State()
     if not state.resources and REFRESH in options:
         raise CommandError(
             f"stack {name} has no state to compare with the cluster. Run `{hints.up(name)}` first, or set "

@@ -95,6 +95,7 @@ def test_prepare_converge_destroy_and_down_call_their_operations(calls: Calls) -
         "ask": None,
         "report": ANY,
         "describe": plan.describe,
+        "wait": 0,
     }
     assert (calls[2][2]["ask"], calls[2][2]["confirmed"]) == (None, None)
 
