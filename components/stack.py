@@ -89,7 +89,7 @@ class Stack(pulumi.ComponentResource):
     """A Docker stack. ``up`` deploys its services and waits until they run.
 
     A change to the Compose file updates only the affected resources. Each service waits for its networks, secrets and
-    configs, and for the nodes that it can be scheduled on.
+    configs, and for the nodes that it can be scheduled on. If those are more than three, it waits for all nodes.
 
     Example::
 
@@ -253,7 +253,7 @@ class Stack(pulumi.ComponentResource):
             cluster_id=swarm.cluster_id,
             stack=self.pulumi_resource_name,
             used=used,
-            opts=swarm.child_options(self, *swarm.members.values()),
+            opts=swarm.child_options(self, *swarm.after_nodes(swarm.members)),
         )
         return replace(swarm, ready=[*swarm.ready, external])
 
@@ -276,11 +276,9 @@ class Stack(pulumi.ComponentResource):
             **{k: _with_versioned_names(k, fields[k], objects) for k, objects in self._contents.items() if k in fields},
         }
         networks = self._networks
-        schedulable = [
-            self._swarm.members[node.name]
-            for node in capacity.schedulable_nodes(self._placement[name], self._swarm.declared)
-            if node.name in self._swarm.members  # A new worker that is offline has no member yet.
-        ]
+        declared = self._swarm.declared
+        eligible = [node.name for node in capacity.schedulable_nodes(self._placement[name], declared)]
+        schedulable = self._swarm.after_nodes(eligible) if declared else self._swarm.all_nodes
         accept = fields.get("labels", {}).get(ACCEPT)
         handover = self._shared.handover
         predecessors = handover.services.get(name)

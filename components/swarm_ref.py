@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -12,6 +12,9 @@ from proxmox_swarm.components.base.former_names import former_field
 from proxmox_swarm.components.node_ref import NodeRef
 from proxmox_swarm.compose.capacity import DeclaredNode
 from proxmox_swarm.providers.base.inputs import Addresses
+
+#: The most members that a workload depends on one by one.
+_FEW_NODES = 3
 
 
 @dataclass(frozen=True)
@@ -65,6 +68,8 @@ class SwarmRef:
     ready: Sequence[pulumi.Resource] = ()
     #: The function that :meth:`node` uses to look up a node by name.
     find_node: Callable[[str], NodeRef] | None = None
+    #: The dependencies that stand for all ``members``. Their number does not grow with the swarm.
+    all_nodes: Sequence[pulumi.Input[pulumi.Resource]] = ()
 
     def node(self, name: str) -> NodeRef:
         """Return a reference to a node, for ``NodeCommand`` and your own resources.
@@ -80,7 +85,14 @@ class SwarmRef:
             )
         return self.find_node(name)
 
-    def child_options(self, parent: pulumi.Resource, *after: pulumi.Resource) -> pulumi.ResourceOptions:
+    def after_nodes(self, names: Collection[str]) -> list[pulumi.Input[pulumi.Resource]]:
+        """Return the dependencies of a resource that needs these nodes. For more than a few, it waits for all nodes."""
+        # A new worker that is offline has no member yet.
+        members = [member for name, member in self.members.items() if name in names]
+        is_many = len(members) > _FEW_NODES or len(members) == len(self.members)
+        return [*self.all_nodes] if is_many and self.all_nodes else [*members]
+
+    def child_options(self, parent: pulumi.Resource, *after: pulumi.Input[pulumi.Resource]) -> pulumi.ResourceOptions:
         """Return the options for a resource in this swarm that is a child of ``parent`` and waits for ``after``."""
         return pulumi.ResourceOptions(parent=parent, depends_on=[*self.ready, *after], deleted_with=self.deleted_with)
 

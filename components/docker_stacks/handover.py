@@ -65,12 +65,13 @@ class Handover:
         handover_opts = pulumi.ResourceOptions(
             aliases=[self.moved[name]] if name in self.moved else None,
             # Whether the run has a --target is known only after the members are checked.
-            depends_on=list(swarm.members.values()) if predecessors else None,
+            depends_on=swarm.after_nodes(swarm.members) if predecessors else None,
         )
         self.made[name] = Network(
             name,
             managers=swarm.managers,
             cluster_id=swarm.cluster_id,
+            nodes=swarm.nodes,
             network_name=name,
             body=dict(body),
             predecessors=predecessors,

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import Any
 
 import pulumi
 
+from proxmox_swarm.components.base.dependencies import detached
 from proxmox_swarm.components.features.base import FeatureNode
 from proxmox_swarm.components.machines.base import Resources
 from proxmox_swarm.providers.nodes.hook import AfterUp, BeforeJoin, InSwarm
@@ -38,23 +39,31 @@ def after_join(node: FeatureNode, after: Resources) -> Resources:
     return resources
 
 
-def after_up(nodes: Mapping[str, FeatureNode], members: Mapping[str, Member], services: Sequence[Service]) -> None:
+def after_up(
+    nodes: Mapping[str, FeatureNode],
+    members: Mapping[str, Member],
+    services: Sequence[Service],
+    excluded: Container[str] = (),
+) -> None:
     """Declare the ``afterUp`` hooks, which run again when members or services change.
 
-    The cluster's hook runs on the first manager.
+    The cluster's hook runs on the first manager. Only the first node's hooks depend on every member and service. The other
+    nodes' hooks depend on the first hook, so that the state does not list every service for each node.
     """
     written = [service.written for service in services]
+    first: list[pulumi.Resource] = []
     for node in nodes.values():
-        after: list[pulumi.Resource] = [*members.values(), *services]
+        own: list[pulumi.Resource] = []
         for name, hooks in _declared_hooks(node):
             if hooks.after_up and (hooks is node.spec.hooks or node.name == node.settings.managers[0].name):
                 trigger = pulumi.Output.all(*(member.node_id for member in members.values()), *written).apply(_digest)
                 parts = pulumi.Output.all(sorted(members), *written).apply(_digest)
-                after.append(
-                    AfterUp(
-                        name, run=hooks.after_up, there=trigger, parts=parts, **_common_arguments(node, hooks, after)
-                    )
-                )
+                inputs = {"there": trigger, "parts": parts}
+                after = [members[node.name], *first] if first else [*members.values(), *services]
+                common = _common_arguments(node, hooks, [*after, *own])
+                own.append(AfterUp(name, run=hooks.after_up, **(detached(inputs) if first else inputs), **common))
+        if not first and node.name not in excluded:  # The hook of an excluded node may never have been created.
+            first = own[:1]
 
 
 def _declared_hooks(node: FeatureNode) -> Iterator[tuple[str, Hooks]]:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import pulumi
 
+from proxmox_swarm.components.base import dependencies
 from proxmox_swarm.components.base.attributes import set_for_group
 from proxmox_swarm.components.features import glusterfs, hook
 from proxmox_swarm.components.machines.base import Machine
@@ -119,6 +120,7 @@ class ClusterNodes(pulumi.ComponentResource):
         with_cluster = pulumi.ResourceOptions(parent=self, deleted_with=self.cluster)
         self._volumes = glusterfs.volumes(self.settings, self.nodes, self._plan.folders, with_cluster)
         self.undeclared = self.quorum.find_undeclared(self.members, parent=self)
+        self._all_nodes = dependencies.on_all_nodes(self, self.undeclared)
         self.ca = self.quorum.rotate_ca(
             [*self.members.values(), self.undeclared], postponed=bool(self._offline.keys() & self.members)
         )
@@ -142,17 +144,17 @@ class ClusterNodes(pulumi.ComponentResource):
             declared: The nodes that services are checked against and wait for. By default, placement is not checked, and
                 services wait for all nodes.
         """
-        included = [member for name, member in self.members.items() if name not in self._plan.excluded_nodes]
         return SwarmRef(
-            managers=self._managers,
+            managers=[*map(dependencies.detached, self._managers)],
             cluster_id=self.cluster.cluster_id,
-            nodes=[node.address for node in self.nodes.values()],
+            nodes=[dependencies.detached(node.address) for node in self.nodes.values()],
             declared=declared,
             members=self.members,
             keep_old_versions=self.settings.cluster.keep_old_versions,
             deleted_with=self.cluster,
-            ready=self._volumes if declared else [*self._volumes, *included],
+            ready=self._volumes if declared else [*self._volumes, self.undeclared],
             find_node=self.node,
+            all_nodes=self._all_nodes,
         )
 
     def node(self, name: str) -> NodeRef:
@@ -172,4 +174,4 @@ class ClusterNodes(pulumi.ComponentResource):
 
     def run_after_up(self, services: Sequence[Service]) -> None:
         """Declare the nodes' ``afterUp`` hooks, which wait for these services and for all members."""
-        hook.after_up(self._online, self.members, services)
+        hook.after_up(self._online, self.members, services, self._plan.excluded_nodes)

@@ -12,7 +12,7 @@ import pulumi
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.plural import form
-from proxmox_swarm.components.base import attributes, recorded
+from proxmox_swarm.components.base import attributes, dependencies, recorded
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.docker_stacks import command_secrets, handover
 from proxmox_swarm.components.docker_stacks.planned import plan
@@ -79,7 +79,7 @@ class Deployment:
         known |= {component.urn: cluster for component in state.named(Kind.SWARM_CLUSTER).values()}
         cluster.register_outputs(settings_record.after_deploy(self._all_settings, state))
         kept.register((one for one in scope.needed if not Urn(one.urn).within(Kind.WORKLOADS)), known)
-        swarm = self._swarm()
+        swarm = self._swarm(cluster)
         (record,) = state.named(Kind.WORKLOADS).values()
         ready, declared = self._of_the_cluster(), list[pulumi.Resource]()
         first = pulumi.ResourceOptions(
@@ -148,9 +148,10 @@ class Deployment:
     def _of_kind(self, kind: Kind) -> dict[str, pulumi.Resource]:
         return {Urn(urn).name: resource for urn, resource in self._known.items() if Urn(urn).type == kind}
 
-    def _swarm(self) -> SwarmRef:
+    def _swarm(self, component: pulumi.ComponentResource) -> SwarmRef:
         (cluster,), members = self._of_kind(Kind.CLUSTER).values(), self._of_kind(Kind.MEMBER)
         access = plain(self.state.outputs.values["access"])
+        undeclared = next(iter(self._of_kind(Kind.UNDECLARED).values()), None)
         return SwarmRef(
             managers=access["managers"],
             cluster_id=cast(Cluster, cluster).cluster_id,
@@ -159,6 +160,7 @@ class Deployment:
             keep_old_versions=self._settings.cluster.keep_old_versions,
             deleted_with=cluster,
             ready=list(self._of_kind(Kind.GLUSTER_VOLUME).values()),
+            all_nodes=dependencies.on_all_nodes(component, undeclared) if undeclared else (),
         )
 
     def _node(self, members: Mapping[str, pulumi.Resource], ready: Sequence[pulumi.Resource], name: str) -> NodeRef:

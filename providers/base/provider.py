@@ -1,6 +1,7 @@
 """The base class of the dynamic providers, which dispatches Pulumi's six calls to their ``on_*`` methods.
 
 Each call converts its properties, then handles an offline worker (``offline.py``) and a changed login (``logins.py``).
+A workload's lists of logins are taken out of what Pulumi stores (``shared_logins.py``).
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from pulumi.dynamic import (
 )
 
 from proxmox_swarm.common.gc_tuning import tune_gc
-from proxmox_swarm.providers.base import logins, offline, provider_run
+from proxmox_swarm.providers.base import logins, offline, provider_run, shared_logins
 from proxmox_swarm.providers.base.inputs import Props
 from proxmox_swarm.providers.base.offline import DEFERRED, MAY_BE_OFFLINE, OFFLINE
 from proxmox_swarm.providers.workarounds import changed_keys, plain_errors, thread_limit
@@ -56,6 +57,8 @@ class Provider(ResourceProvider, Generic[P]):
     defaults: ClassVar[Props] = {}
     #: Inputs that are recorded even while the resource's worker is offline. See ``offline.py``.
     recorded_offline: ClassVar[tuple[str, ...]] = ()
+    #: For a workload, the lists of logins that its refresh and deletion need. See ``shared_logins.py``.
+    kept_logins: ClassVar[tuple[str, ...]] = ()
 
     def configure(self, req: ConfigureRequest) -> None:
         """Set up the provider process. Errors are one line long, unless PROXMOX_SWARM_DEBUG is set."""
@@ -72,12 +75,16 @@ class Provider(ResourceProvider, Generic[P]):
     def check(self, olds: Props, news: Props) -> CheckResult:
         """Dispatch a check."""
         logins.declare_managers(news)
-        return self.on_check(self.load(olds), self.load(news))
+        if not self.kept_logins:
+            return self.on_check(self.load(olds), self.load(news))
+        shared_logins.remember(olds, news)
+        result = self.on_check(self.load(olds), self.load(news))
+        return CheckResult(shared_logins.shortened(result.inputs), result.failures)
 
     @final
     def diff(self, id_: str, olds: Props, news: Props) -> DiffResult:
         """Dispatch a diff. A deferred creation and a changed login are changes too."""
-        old, new = self.load(olds), self.load(news)
+        old, new = self.load(olds), self._load_checked(news, olds)
         if new.get(OFFLINE):
             return _in_place([key for key in (MAY_BE_OFFLINE, *self.recorded_offline) if self._differs(key, old, new)])
         if old.get(DEFERRED):
@@ -92,14 +99,19 @@ class Provider(ResourceProvider, Generic[P]):
     def create(self, props: Props) -> CreateResult:
         """Dispatch a creation, or defer it if the worker goes offline."""
         deferred = CreateResult(props.get("node", ""), {**props, DEFERRED: True})
-        return offline.unless_lost(props, lambda: self.on_create(self.load(props)), deferred)
+        result = offline.unless_lost(props, lambda: self.on_create(self._load_checked(props, {})), deferred)
+        return CreateResult(result.id, self.to_record(result.outs or {}))
 
     @final
     def read(self, id_: str, props: Props) -> ReadResult:
         """Dispatch a refresh, or keep the outputs if the worker is offline."""
         if props.get(DEFERRED) or offline.is_offline(props):
             return ReadResult(id_, self.record_offline(props, {}))
-        return self.on_read(id_, self.load(props))
+        result = self.on_read(id_, self.load(props))
+        if not self.kept_logins:
+            return result
+        inputs = None if result.inputs is None else shared_logins.shortened(result.inputs)
+        return ReadResult(result.id, self.to_record(result.outs or {}), inputs=inputs)
 
     @final
     def update(self, id_: str, olds: Props, news: Props) -> UpdateResult:
@@ -107,12 +119,13 @@ class Provider(ResourceProvider, Generic[P]):
         if news.get(OFFLINE):
             changes = {key: news[key] for key in (MAY_BE_OFFLINE, *self.recorded_offline)}
             return UpdateResult(self.record_offline(olds, changes))
-        old, new, pending = self.load(olds), self.load(news), UpdateResult({**olds})
+        old, new, pending = self.load(olds), self._load_checked(news, olds), UpdateResult({**olds})
         if old.get(DEFERRED):
             return offline.unless_lost(news, lambda: UpdateResult(self.on_create(new).outs), pending)
         if old.get("role") == "manager":  # A former manager must leave the quorum, even if it is offline.
             return self._update_or_record_login(id_, old, new)
-        return offline.unless_lost(news, lambda: self._update_or_record_login(id_, old, new), pending)
+        result = offline.unless_lost(news, lambda: self._update_or_record_login(id_, old, new), pending)
+        return UpdateResult(self.to_record(result.outs or {}))
 
     def _update_or_record_login(self, id_: str, olds: P, news: P) -> UpdateResult:
         keys = logins.changed(olds, news)
@@ -166,6 +179,13 @@ class Provider(ResourceProvider, Generic[P]):
         require_supported(values)
         return cast(P, Properties(values, cls.defaults))
 
+    def _load_checked(self, inputs: Props, outputs: Props) -> P:
+        return self.load(shared_logins.completed(inputs, outputs) if self.kept_logins else inputs)
+
+    def to_record(self, outputs: Props, /) -> dict[str, Any]:
+        """Return the part of the outputs that the state stores."""
+        return shared_logins.shortened(outputs, self.kept_logins) if self.kept_logins else {**outputs}
+
     def record_offline(self, outputs: Props, changes: Props, /) -> dict[str, Any]:
         """Return the outputs to record while the resource's worker is offline, with the ``changes`` that need no worker."""
         return {**outputs, **changes}
@@ -180,6 +200,8 @@ class Provider(ResourceProvider, Generic[P]):
             return news["node"] in provider_run.current.changing.recreated
         if key == "managers" and isinstance(old, list) and isinstance(new, list):
             new = _with_kept_host_keys(old, new)
+            if self.kept_logins:
+                old, new = shared_logins.enough(old), shared_logins.enough(new)
         return bool(old != new)
 
 

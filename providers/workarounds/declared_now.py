@@ -22,6 +22,8 @@ class Declarations:
     managers: dict[str, str] | None = None
     #: The logins of the declared managers, by swarm ID. A project that only deploys to a swarm has them too.
     manager_logins: dict[str, Sequence[Mapping[str, Any]]] = field(default_factory=dict)
+    #: The lists ``managers`` and ``nodes`` of the workloads, by swarm ID; see ``base.shared_logins``.
+    swarm_logins: dict[str, dict[str, Any]] = field(default_factory=dict)
     #: The logins of the managers in the state, if this run changes which nodes are managers.
     former_managers: Sequence[Mapping[str, Any]] = ()
     #: The declared nodes. A rebuild deletes a node's resources before the node's member is checked.

@@ -34,6 +34,7 @@ class ExternalProvider(Provider[State]):
 
     __module__ = state_name(__name__)
     watched = ("used", "cluster_id", "missing")
+    kept_logins = ("managers",)
     defaults: ClassVar[Props] = {"missing": []}
 
     def _differs(self, key: str, olds: State, news: State) -> bool:

@@ -12,7 +12,7 @@ from pulumi.dynamic import CheckResult, CreateResult, DiffResult, ReadResult, Re
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.fields import changed
 from proxmox_swarm.providers.base import provider_run, takeover
-from proxmox_swarm.providers.base.inputs import Props, S, Workload, announce, say, swarm_of
+from proxmox_swarm.providers.base.inputs import Addresses, Props, S, Workload, announce, say, swarm_of
 from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
@@ -29,6 +29,8 @@ class Inputs(Workload[S], Generic[S]):
     """The inputs besides ``network_spec.FIELDS``."""
 
     network_name: str
+    #: For the network's services: Pulumi compares and deletes those of a replaced network before it checks them.
+    nodes: NotRequired[Addresses]
     predecessors: NotRequired[Mapping[str, Any] | None]
 
 
@@ -46,6 +48,7 @@ class NetworkProvider(Provider[State]):
     __module__ = state_name(__name__)
     watched = ("network_name", *FIELDS, "cluster_id")
     replacing = ("network_name", *FIELDS)
+    kept_logins = ("managers",)
 
     def on_check(self, olds: State, news: State) -> CheckResult:
         """Announce the takeover of a live network. Refuse to take over a subnet in a run with ``--target``."""

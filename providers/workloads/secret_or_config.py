@@ -38,6 +38,7 @@ class SecretOrConfigProvider(Provider[State]):
     """The base provider of secrets and configs. The content is stored only in the inputs, never in an output."""
 
     delete_before_replace = False
+    kept_logins = ("managers",)
 
     kind: ClassVar[Kind]
     #: The names of the inputs with the object's name and content, and the engine's size limit in bytes (swarmkit,

@@ -15,7 +15,7 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, 
 from proxmox_swarm.common import run_id
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base import provider_run, shared_logins
 from proxmox_swarm.providers.base.inputs import Addresses, Props, S, Workload, say, swarm_of, targets
 from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
@@ -71,6 +71,7 @@ class ServiceProvider(Provider[State]):
 
     __module__ = state_name(__name__)
     replacing = ("name", "mode", "network_ids")
+    kept_logins = ("managers",)
     defaults: ClassVar[Props] = {"accept": None, "nodes": (), "networks": (), "written": {}}
 
     def on_check(self, olds: State, news: State) -> CheckResult:
@@ -108,7 +109,8 @@ class ServiceProvider(Provider[State]):
             service_writers.announce_writers(olds, news)
         if changed:
             service_writers.announce_job(olds)
-        if replaces_tasks or "constraints" in changed or _may_renew(olds):
+        # The diff of a refresh has no nodes to ask. The diff of the program's inputs follows it.
+        if "nodes" in news and (replaces_tasks or "constraints" in changed or _may_renew(olds)):
             service_data.announce_change(olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds))
         return super().on_diff(_id, olds, news)
 
@@ -157,7 +159,7 @@ class ServiceProvider(Provider[State]):
             outputs["warning"] = found.warning
         if found.trouble:
             outputs["trouble"] = found.trouble
-            init_failed.report(id_, outputs, f"service {id_}: {found.trouble}", inputs=inputs)
+            _report_trouble(id_, outputs, f"service {id_}: {found.trouble}", inputs)
         return ReadResult(id_, outputs, inputs=inputs)
 
     def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
@@ -180,6 +182,11 @@ class ServiceProvider(Provider[State]):
         from proxmox_swarm.swarm.services import deploy
 
         deploy.remove(swarm_of(props), _id, props["timeout"], predecessors.report)
+
+
+def _report_trouble(name: str, outputs: Props, reason: str, inputs: Props | None = None) -> None:
+    recorded_inputs = None if inputs is None else shared_logins.shortened(inputs)
+    init_failed.report(name, ServiceProvider().to_record(outputs), reason, inputs=recorded_inputs)
 
 
 def _is_probe(olds: State) -> bool:
@@ -329,7 +336,7 @@ def _apply(
                 deploy.halt_failed_job(waiting.engine, props["name"], Deadline.after(service_data.TIMEOUT))
         # Without a home, the next run must look again: the service may have failed for a missing folder.
         outputs |= service_data.outputs(props, held) if held else {}
-        init_failed.report(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)
+        _report_trouble(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)
         raise
     deployed.update(running=long_running or status.running > 0, outcome=deploy.outcome_of(status))
     digests.remember(waiting.engine, spec, Deadline.after(props["timeout"]))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import ClassVar, Generic, Unpack, cast
+from typing import Any, ClassVar, Generic, Unpack, cast
 
 import pulumi
 from pulumi.dynamic import CheckResult, CreateResult, Resource, UpdateResult
@@ -50,6 +50,7 @@ class VolumesProvider(Provider[State]):
 
     __module__ = state_name(__name__)
     defaults: ClassVar[Props] = {"owned": {}, "kept": (), "removed_services": ()}
+    kept_logins = ("managers", "nodes")
 
     def on_check(self, _olds: State, news: State) -> CheckResult:
         """Record which volumes are still declared, for the deletes of this run."""
@@ -67,6 +68,10 @@ class VolumesProvider(Provider[State]):
             "removed_services",
             *(("managers", "cluster_id", "nodes") * news["remove"]),
         )
+
+    def to_record(self, outputs: Props) -> dict[str, Any]:
+        """Record the nodes only if the deletion needs them."""
+        return {key: value for key, value in super().to_record(outputs).items() if key != "nodes" or outputs["remove"]}
 
     def _differs(self, key: str, olds: State, news: State) -> bool:
         if key == "owned" and not is_unknown(news["owned"]):

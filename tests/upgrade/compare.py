@@ -25,6 +25,8 @@ KEYS = ("keys", "first_keys")
 PARTS = "parts"
 #: Given to a service in previews only, and removed by its ``check``.
 PREVIEW = "preview"
+#: Given to a network for its services, and removed by its ``check``.
+LOGINS = r"Network \S+ (inputs\.)?nodes: null → .*"
 #: Resources that a swarm with one manager gains. They carry its state across a rebuild, and restart nothing.
 #: And each stack gains the record of its volumes.
 ADDED = ("SavedState", "RestoredState", "Volumes")
@@ -60,8 +62,9 @@ NAMED = (
 
 
 def unintended(changes: Iterable[str]) -> list[str]:
-    """Return the changes that are neither for names and homes, nor part of the fix for `storage_dump`."""
-    return [change for change in changes if not any(re.fullmatch(pattern, change) for pattern in (*CORRECTED, *NAMED))]
+    """Return the changes that are neither for names, homes and logins, nor part of the fix for `storage_dump`."""
+    intended = (*CORRECTED, *NAMED, LOGINS)
+    return [change for change in changes if not any(re.fullmatch(pattern, change) for pattern in intended)]
 
 
 def recorded(name: str) -> Any:

@@ -122,11 +122,11 @@ def _steps(listed: Iterable[PreviewStep], state: State) -> tuple[dict[str, list[
 
 
 def _records_login(step: Step) -> bool:
-    """Return whether a step only records the new SSH login of an existing host, which that host's change already shows."""
+    """Return whether a step only records changed SSH logins, which the change of their nodes already shows."""
     if step.operation != "update" or not step.keys or not {*step.keys} <= {"managers", "nodes"}:
         return False
-    lists = (step.new.get(key) for key in step.keys)
-    return any(
+    lists = [step.new.get(key) for key in step.keys]
+    return not any(lists) or any(  # A workload's inputs have no logins.
         isinstance(login, dict) and login.get("ssh_port")
         for logins in lists
         if isinstance(logins, list)

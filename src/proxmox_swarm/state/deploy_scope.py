@@ -20,7 +20,7 @@ from proxmox_swarm.state.model import State
 from proxmox_swarm.state.resource import Resource
 from proxmox_swarm.state.urn import DYNAMIC, Kind, Urn
 
-_OF_THE_SWARM = (Kind.CLUSTER, Kind.AUTOLOCK, Kind.MEMBER, Kind.GLUSTER_VOLUME)
+_OF_THE_SWARM = (Kind.CLUSTER, Kind.AUTOLOCK, Kind.MEMBER, Kind.UNDECLARED, Kind.GLUSTER_VOLUME)
 _SHARED = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG)
 _PARTS_OF_THE_CLUSTER = (Kind.VIRTUAL_MACHINE, Kind.MANAGER_QUORUM, Kind.WORKER_POOL)
 

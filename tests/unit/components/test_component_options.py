@@ -81,7 +81,7 @@ def test_services_wait_for_the_dependencies_of_their_component(cluster):
 
 
 def test_a_programs_own_stack_waits_for_the_nodes_and_the_overlays(cluster):
-    assert {"Member app-1", "Network edge"} <= run(lambda: own_stack(cluster())).direct("Service own_web")
+    assert {"Member app-1", "Network edge"} <= run(lambda: own_stack(cluster())).transitive("Service own_web")
 
 
 @pytest.mark.parametrize("option", ["providers", "provider", "parent"])

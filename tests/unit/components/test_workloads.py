@@ -46,8 +46,8 @@ def test_every_service_network_secret_and_config_is_a_resource_of_its_own(fresh:
 
 
 def test_stacks_are_deployed_in_order_and_after_their_eligible_nodes(fresh: Graph) -> None:
-    assert set(NODES) <= fresh.direct("Service edge_gateway")
-    assert "Member docker-app-1" not in fresh.direct("Service storage_db"), "its volume is on docker-infra-1"
+    assert set(NODES) <= fresh.transitive("Service edge_gateway")
+    assert "Member docker-infra-2" not in fresh.transitive("Service storage_db"), "its volume is on docker-infra-1"
     assert "Member docker-infra-1" in fresh.direct("Service storage_db")
     assert "Service storage_db" in fresh.transitive("Service core_php-fpm")
     assert "Service core_php-fpm" in fresh.transitive("Service edge_gateway")
@@ -148,7 +148,7 @@ def test_external_objects_are_looked_up_before_the_stack_is_changed() -> None:
         "networks": {"lemp-overlay": ["storage_db", "storage_dump"]},
         "secrets": {"lemp_db_password": ["storage_db", "storage_dump"]},
     }
-    assert set(NODES) <= graph.direct("External storage"), "the swarm is complete before the manual step"
+    assert set(NODES) <= graph.transitive("External storage"), "the swarm is complete before the manual step"
     assert "External storage" in graph.direct("Service storage_db")
     assert "External core" in graph.direct(next(str(r) for r in graph.of("Config") if r.name.startswith("core_")))
     used = graph["Service storage_db"].inputs
