@@ -76,6 +76,7 @@ class Provider(ResourceProvider, Generic[P]):
         """Dispatch a check."""
         logins.declare_managers(news)
         if not self.kept_logins:
+            shared_logins.remember_keys(olds)
             return self.on_check(self.load(olds), self.load(news))
         shared_logins.remember(olds, news)
         result = self.on_check(self.load(olds), self.load(news))

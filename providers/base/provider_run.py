@@ -61,6 +61,8 @@ class ProviderRun:
     unreachable_swarms: set[str] = field(default_factory=set)
     #: The managers of the last resource that listed any. They locate a host for resources whose inputs list no managers.
     known_managers: list[Target] = field(default_factory=list)
+    #: The host key of each node as the state has it, from the resources that were checked so far.
+    recorded_keys: dict[str, str] = field(default_factory=dict)
     #: The managers that the last refresh found unreachable. Each is dropped at its member's diff. Used only for previews.
     offline_managers: set[str] = field(default_factory=set)
     #: The services that were checked, each with whether it has been compared since.

@@ -7,7 +7,7 @@ have no ``check``. For those, the outputs keep a few managers.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from proxmox_swarm.providers.base import provider_run
@@ -24,6 +24,24 @@ def remember(olds: Props, news: Props) -> None:
     lists = {key: news[key] for key in LISTS if news.get(key) is not None}
     for swarm in {_swarm(news), _swarm(news) or _swarm(olds)}:
         provider_run.current.declared.swarm_logins.setdefault(swarm, {}).update(lists)
+
+
+def remember_keys(olds: Props) -> None:
+    """Record the host keys in the stored inputs of a node or the swarm, which Pulumi checks before the workloads."""
+    for login in (olds, *(olds.get("managers") or ())):
+        if "host_key" in login:
+            provider_run.current.recorded_keys[login["node"]] = login["host_key"]
+
+
+def known(logins: Any) -> list[Props]:
+    """Return the logins that a preview can use. The recorded host key stands in for one that the preview does not know."""
+    keys = provider_run.current.recorded_keys
+    found = (
+        {**login, "host_key": keys[login["node"]]} if is_unknown(login["host_key"]) and login["node"] in keys else login
+        for login in (logins if isinstance(logins, list | tuple) else ())
+        if isinstance(login, Mapping)
+    )
+    return [login for login in found if not is_unknown(login)]
 
 
 def completed(inputs: Props, outputs: Props) -> dict[str, Any]:

@@ -266,11 +266,10 @@ def _image_problem(olds: State, news: State, *, replaced: bool) -> str:
     ):
         return ""
     known: dict[str, Any] = {**olds, **{key: value for key, value in news.items() if not is_unknown(value)}}
+    known |= {key: shared_logins.known(news.get(key)) or olds.get(key) or () for key in shared_logins.LISTS}
     fields = {key: known[key] for key in ("name", "image", "constraints") if key in news and key in known}
     try:
-        image_check.check(
-            swarm_of(known), plain(fields), auth=news.get("auth") or "", hosts=targets(known.get("nodes") or ())
-        )
+        image_check.check(swarm_of(known), plain(fields), auth=news.get("auth") or "", hosts=targets(known["nodes"]))
     except image_check.ImageUnavailable as error:
         if replaced or error.kind != "unreachable":
             return str(error)

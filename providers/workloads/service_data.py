@@ -10,7 +10,7 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.fields import Field
-from proxmox_swarm.providers.base import takeover
+from proxmox_swarm.providers.base import shared_logins, takeover
 from proxmox_swarm.providers.base.inputs import Props, announce, say, swarm_of, targets
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
@@ -83,10 +83,9 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
     def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
         deadline = swarm.deadline(TIMEOUT)
         engine = swarm.manager(deadline).engine
-        logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
-        return engine, Survey.read(engine, targets(logins.values()), swarm.access, deadline)
+        return engine, Survey.read(engine, targets(shared_logins.known(news["nodes"])), swarm.access, deadline)
 
-    found = takeover.look_up({**olds, "managers": _known(news["managers"]) or olds["managers"]}, read)
+    found = takeover.look_up({**olds, "managers": shared_logins.known(news["managers"]) or olds["managers"]}, read)
     if found and (digest := _new_digest(found[0], olds, news, repair=repair)):
         announce(digest)
         replaces_tasks = True
@@ -145,10 +144,6 @@ def _new_digest(engine: EngineApi, olds: Props, news: Props, *, repair: bool) ->
             )
             return Effect("service", olds["name"], Impact.RESTART, text, Topic.UPDATE, (Field("digest", old, new),))
     return None
-
-
-def _known(logins: Any) -> list[Props]:
-    return [entry for entry in logins if not is_unknown(entry)] if isinstance(logins, list) else []
 
 
 def _fields(props: Props) -> dict[str, Any]:

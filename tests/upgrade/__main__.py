@@ -99,7 +99,7 @@ def check_volume(site: ReleasedProject, disk: str) -> None:
 
 
 def plan_errors(site: ReleasedProject, homes: Mapping[str, str]) -> Iterator[str]:
-    """Yield each new home that the plan omits, and the losses or restarts that it announces."""
+    """Yield each new home that the plan omits, and the changes that it must not announce."""
     changes = json.loads(site.step("proxmox-swarm", "plan", "--stack", "lab", "--format", "json"))["changes"]
     for change in changes:
         site.report(f"  {change['impact']}: {change['kind']} {', '.join(change['names'])}: {change['words']}")
@@ -110,6 +110,17 @@ def plan_errors(site: ReleasedProject, homes: Mapping[str, str]) -> Iterator[str
     disrupted = {name for c in changes if c["impact"] in ("data", "down", "restart") for name in c["names"]}
     if disrupted - ({"storage_dump"} if site.revision in EARLY else set()):
         yield f"announces a loss or restart of {sorted(disrupted)}"
+    if site.revision not in WITHOUT_HOMES and changes:
+        yield f"lists changes to {sorted(name for change in changes for name in change['names'])}"
+
+
+def oversized(resources: Mapping[str, dict[str, Any]]) -> Iterator[str]:
+    """Yield each service that still records the login of every node, or depends on the resources of every node."""
+    for resource in resources.values():
+        if resource["type"].endswith(":Service"):
+            of_nodes = [urn for urn in resource["dependencies"] if ":Member::" in urn or ":FirstBoot::" in urn]
+            if {"managers", "nodes"} & {*resource["inputs"]} or "nodes" in resource["outputs"] or len(of_nodes) > 3:
+                yield resource["id"]
 
 
 def check_row(site: ReleasedProject, home: str) -> None:
@@ -195,6 +206,7 @@ def take_over(site: ReleasedProject) -> str:
         "changed besides names and homes": unexpected(wrong_specs),
         "replaced, made or removed": unexpected(found["replaced"]) + created + found["removed"],
         "restarted": unexpected(restarts) or later_restarts,
+        "still recorded with all nodes": list(oversized(now)),
         "changed by the second run": [] if "no change" in second else [second],
         "replaced after a restart of the lab": started["replaced"] + started["made"] + started["removed"],
     }

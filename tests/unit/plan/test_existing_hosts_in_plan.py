@@ -74,3 +74,10 @@ def test_an_update_that_changes_only_a_manager_login_is_not_listed(kind):
     )
     step = {"op": "update", "oldState": old, "newState": new, "diffReasons": ["managers"]}
     assert not read("prod", {"steps": [step]}, State()).changes
+
+
+@pytest.mark.parametrize("kind", [Kind.SERVICE, Kind.SECRET])
+def test_a_workload_that_only_records_logins_is_not_listed_although_its_inputs_have_none(kind):
+    record = {"urn": "urn::x", "type": kind, "custom": True, "inputs": {"cluster_id": "c1"}}
+    step = {"op": "update", "oldState": record, "newState": record, "diffReasons": ["managers"]}
+    assert not read("prod", {"steps": [step]}, State()).changes
