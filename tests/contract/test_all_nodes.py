@@ -27,8 +27,11 @@ from pulumi.dynamic import Resource
 from provider import Provider
 from proxmox_swarm.components.base.dependencies import on_all_nodes
 
+class Thing(Resource, name="Thing"):
+    pass
+
 def resource(name, *after, **options):
-    return Resource(Provider(), name, {"name": name}, pulumi.ResourceOptions(depends_on=list(after), **options))
+    return Thing(Provider(), name, {"name": name}, pulumi.ResourceOptions(depends_on=list(after), **options))
 
 cluster, members = pulumi.ComponentResource("swarm:index:SwarmCluster", "prod"), []
 pool = pulumi.ComponentResource("swarm:index:WorkerPool", "pool", None, pulumi.ResourceOptions(parent=cluster))

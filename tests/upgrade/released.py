@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 #: The releases that users have settings, state, scripts and programs for, oldest first.
-RELEASES = ("7ecccf1", "eb5a9b3", "be4050ab", "2c39fd64")
+RELEASES = ("7ecccf1", "eb5a9b3", "be4050ab", "2c39fd64", "d78f08f4")
 #: These have the faulty `storage_dump`, and a lab that can only emulate Proxmox VE 8.4.
 EARLY = RELEASES[:2]
 #: In these, nodes have no name label and data has no home. The upgrade adds both.

@@ -42,8 +42,8 @@ def test_a_service_is_created_with_all_logins_and_deleted_with_the_recorded_mana
 @pytest.mark.parametrize("healthy", [True, False])
 def test_a_refresh_shortens_the_record_of_an_earlier_release_and_finds_no_change(swarm, web, reported, healthy):
     released = {**SERVICE.create(web).outs, "nodes": web["nodes"], "managers": [*web["managers"], *FIVE[3:]]}
-    if not healthy:
-        swarm.tasks.clear()
+    for task in () if healthy else (task for node in swarm.nodes.values() for task in node.tasks):
+        task["Status"] = {"State": "failed", "Err": "task: non-zero exit (1)"}
     read = SERVICE.read("lemp_web", released)
     assert not {"managers", "nodes"} & {*read.inputs} and len(reported) == (not healthy)
     for outputs in (read.outs, *reported):
