@@ -246,13 +246,14 @@ each_kind = pytest.mark.parametrize(
 
 
 @each_kind
-def test_check_returns_the_inputs_unchanged(
+def test_check_returns_the_inputs_without_a_workloads_logins(
     plugin: Plugin, provider: Provider, declared: Props, recorded: Props, unknown_key: str
 ) -> None:
     for olds in ({}, declared):
         response = plugin.check(provider, olds, declared)
         assert not response.failures
-        assert response.inputs == to_wire(provider, declared)
+        stored = {key: value for key, value in declared.items() if key != "managers" or not provider.kept_logins}
+    assert response.inputs == to_wire(provider, stored)
 
 
 @each_kind
