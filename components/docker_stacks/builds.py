@@ -47,6 +47,6 @@ def declare(
         engines={name: cast(Member, swarm.members[name]).engine_id for name in managers},
         timeout=timeout,
         sources={"recipes": recipes, "logins": logins},
-        opts=swarm.child_options(parent, *after, *(one for name, one in swarm.members.items() if name in eligible)),
+        opts=swarm.child_options(parent, *after, *swarm.after_nodes(eligible)),
     )
     return [images]

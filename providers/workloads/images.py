@@ -56,6 +56,7 @@ class ImagesProvider(Provider[State]):
     __module__ = state_name(__name__)
     watched = ("services", "cluster_id", "engines", "missing", "nodes", "managers")
     defaults: ClassVar[Props] = {"missing": []}
+    kept_logins = ("managers", "nodes")
 
     def on_check(self, _olds: State, news: State) -> CheckResult:
         """Move the sources from the inputs to this run's memory."""

@@ -14,7 +14,7 @@ from pulumi.dynamic import CheckFailure, CheckResult, CreateResult, DiffResult, 
 from proxmox_swarm.common import cluster_time, run_id
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import OperationError
-from proxmox_swarm.providers.base import provider_run
+from proxmox_swarm.providers.base import provider_run, shared_logins
 from proxmox_swarm.providers.base.inputs import Addresses, Props, S, Workload, say, swarm_of, targets
 from proxmox_swarm.providers.base.provider import Provider
 from proxmox_swarm.providers.state_paths import state_name
@@ -70,6 +70,7 @@ class ServiceProvider(Provider[State]):
 
     __module__ = state_name(__name__)
     replacing = ("name", "mode", "network_ids")
+    kept_logins = ("managers",)
     defaults: ClassVar[Props] = {"accept": None, "nodes": (), "networks": (), "written": {}}
 
     def on_check(self, olds: State, news: State) -> CheckResult:
@@ -107,7 +108,8 @@ class ServiceProvider(Provider[State]):
             service_writers.announce_writers(olds, news)
         if changed:
             service_writers.announce_job(olds)
-        if replaces_tasks or "constraints" in changed or _may_renew(olds):
+        # The diff of a refresh has no nodes to ask. The diff of the program's inputs follows it.
+        if "nodes" in news and (replaces_tasks or "constraints" in changed or _may_renew(olds)):
             service_data.announce_change(olds, news, replaces_tasks=replaces_tasks, repair=_may_renew(olds))
         return super().on_diff(_id, olds, news)
 
@@ -156,7 +158,7 @@ class ServiceProvider(Provider[State]):
             outputs["warning"] = found.warning
         if found.trouble:
             outputs["trouble"] = found.trouble
-            init_failed.report(id_, outputs, f"service {id_}: {found.trouble}", inputs=inputs)
+            _report_trouble(id_, outputs, f"service {id_}: {found.trouble}", inputs)
         return ReadResult(id_, outputs, inputs=inputs)
 
     def on_update(self, _id: str, olds: State, news: State) -> UpdateResult:
@@ -179,6 +181,11 @@ class ServiceProvider(Provider[State]):
         from proxmox_swarm.swarm.services import deploy
 
         deploy.remove(swarm_of(props), _id, props["timeout"], predecessors.report)
+
+
+def _report_trouble(name: str, outputs: Props, reason: str, inputs: Props | None = None) -> None:
+    recorded_inputs = None if inputs is None else shared_logins.shortened(inputs)
+    init_failed.report(name, ServiceProvider().to_record(outputs), reason, inputs=recorded_inputs)
 
 
 def _is_probe(olds: State) -> bool:
@@ -258,11 +265,10 @@ def _image_problem(olds: State, news: State, *, replaced: bool) -> str:
     ):
         return ""
     known: dict[str, Any] = {**olds, **{key: value for key, value in news.items() if not is_unknown(value)}}
+    known |= {key: shared_logins.known(news.get(key)) or olds.get(key) or () for key in shared_logins.LISTS}
     fields = {key: known[key] for key in ("name", "image", "constraints") if key in news and key in known}
     try:
-        image_check.check(
-            swarm_of(known), plain(fields), auth=news.get("auth") or "", hosts=targets(known.get("nodes") or ())
-        )
+        image_check.check(swarm_of(known), plain(fields), auth=news.get("auth") or "", hosts=targets(known["nodes"]))
     except image_check.ImageUnavailable as error:
         if replaced or error.kind != "unreachable":
             return str(error)
@@ -328,7 +334,7 @@ def _apply(
                 deploy.halt_failed_job(waiting.engine, props["name"], Deadline.after(service_data.TIMEOUT))
         # Without a home, the next run must look again: the service may have failed for a missing folder.
         outputs |= service_data.outputs(props, held) if held else {}
-        init_failed.report(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)
+        _report_trouble(props["name"], {**outputs, "trouble": error.cause.partition("\n")[0]}, reason)
         raise
     deployed.update(running=long_running or status.running > 0, outcome=deploy.outcome_of(status))
     if not waiting.is_remembered:

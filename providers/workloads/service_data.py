@@ -10,7 +10,7 @@ from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Effect, Impact, Topic
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.fields import Field
-from proxmox_swarm.providers.base import takeover
+from proxmox_swarm.providers.base import shared_logins, takeover
 from proxmox_swarm.providers.base.inputs import Props, announce, say, swarm_of, targets
 from proxmox_swarm.providers.workarounds.wire_values import is_unknown, plain
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
@@ -84,10 +84,10 @@ def announce_change(olds: Props, news: Props, *, replaces_tasks: bool, repair: b
     def read(swarm: Swarm) -> tuple[EngineApi, Survey]:
         deadline = swarm.deadline(TIMEOUT)
         engine = swarm.for_refresh().manager(deadline).engine
-        logins = {entry["node"]: entry for entry in (*olds["nodes"], *_known(news["nodes"]))}
-        return engine, Survey.of_tasks(engine, olds["name"], targets(logins.values()), swarm.access, deadline)
+        hosts = targets(shared_logins.known(news["nodes"]))
+        return engine, Survey.of_tasks(engine, olds["name"], hosts, swarm.access, deadline)
 
-    found = takeover.look_up({**olds, "managers": _known(news["managers"]) or olds["managers"]}, read)
+    found = takeover.look_up({**olds, "managers": shared_logins.known(news["managers"]) or olds["managers"]}, read)
     # A digest changes only in a repair, or if the service has none.
     may_change = found and (repair or not has_image(found[1].spec_of(olds["name"]), recorded_spec(olds, "image")))
     if found and may_change and (digest := _new_digest(found[0], olds, news, repair=repair)):
@@ -149,10 +149,6 @@ def _new_digest(engine: EngineApi, olds: Props, news: Props, *, repair: bool) ->
             )
             return Effect("service", olds["name"], Impact.RESTART, text, Topic.UPDATE, (Field("digest", old, new),))
     return None
-
-
-def _known(logins: Any) -> list[Props]:
-    return [entry for entry in logins if not is_unknown(entry)] if isinstance(logins, list) else []
 
 
 def _fields(props: Props) -> dict[str, Any]:

@@ -177,7 +177,7 @@ AREAS = {
     "components/features/glusterfs": GLUSTERFS,
     "components/service": [*SERVICES, UPGRADE],
     "components/stack.py": [*SERVICES, *OBJECTS, UPGRADE],
-    "components/swarm_ref": ["lab/stacks/test_example_app"],
+    "components/swarm_ref": ["lab/stacks/test_example_app", "lab/up/test_small_state"],
     "components/docker_stacks/": [*RUNS, *SERVICES, *OBJECTS, UPGRADE],
     "components/planning/ssh_keys": SSH_KEYS,
     "components/workloads": [*SERVICES, *OBJECTS, UPGRADE],
