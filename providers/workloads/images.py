@@ -6,6 +6,7 @@ import base64
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Unpack, cast
 
 import pulumi
@@ -79,15 +80,17 @@ class ImagesProvider(Provider[State]):
         return ReadResult(id_, outputs, inputs=inputs_of(outputs, Inputs, "missing"))
 
     def on_delete(self, _id: str, props: State) -> None:
-        """Remove the unused images from the nodes that respond."""
+        """Remove the build contexts and the unused images from the nodes that respond."""
         with suppress(OperationError):
-            _copies(props).prune(props["stack"], (), wait=STOP_TIMEOUT)
+            copies = _copies(props)
+            copies.remove_contexts(props["stack"])
+            copies.prune(props["stack"], (), wait=STOP_TIMEOUT)
 
 
 def _copies(props: State) -> Copies:
     from proxmox_swarm.swarm.services.built_images import Copies
 
-    return Copies(swarm_of(props), targets(cast(Sequence[Props], props["nodes"])))
+    return Copies(swarm_of(props), targets(cast(Sequence[Props], props["nodes"])), props["timeout"])
 
 
 def _users(props: State) -> Users:
@@ -99,20 +102,31 @@ def _users(props: State) -> Users:
 
 def _provide(props: State) -> dict[str, Any]:
     copies, declared = _copies(props), _users(props)
+    copies.ask_again()
     copies.prune(props["stack"], declared)
     missing = [image for image, users in declared.items() if copies.lacking(image, users)]
     for image, users in declared.items():
         names = ", ".join(spec.name for spec in users)
-        if copied := copies.provide(image, users, partial(_build, props, image, names)):
-            say(BUILD, f"{names}: copied to {', '.join(copied)}")
+        report = partial(_report, names)
+        copied, failed = copies.provide(image, users, partial(_build, props, image, names), report)
+        if copied:
+            report(f"copied to {', '.join(copied)}")
+        for node, error in failed.items():
+            cause = error.cause.partition("\n")[0].rstrip(".")
+            text = f"the image of {names} was not copied to {node}: {cause}. Fix that node, then run `up`"
+            say(props["stack"], f"warning: {text}")
         if offline := ", ".join(copies.offline(users)):
             say(
                 props["stack"],
                 f"warning: the image of {names} was not copied to {offline}. Run `up` when all nodes respond",
             )
-    copies.restore_previous(props["stack"])
+    copies.restore_previous(props["stack"], declared)
     copies.await_users(missing)
     return {**props, "missing": []}
+
+
+def _report(names: str, text: str) -> None:
+    say(BUILD, f"{names}: {text}")
 
 
 def _build(props: State, image: str, names: str, host: Target) -> None:
@@ -122,27 +136,28 @@ def _build(props: State, image: str, names: str, host: Target) -> None:
 
     sources = provider_run.current.build_sources[props["stack"]]
     recipe, action = Recipe(**sources["recipes"][image]), f"building the image of {names}"
-    context = recipe.context().archive()
-    if recipe.image(props["stack"]) != image:
+    if recipe.image(props["stack"], context := recipe.context()) != image:
         hint = "Run this again. List files that keep changing in its .dockerignore file."
         raise OperationError(action, cause=f"files in {recipe.folder} changed during the run", hint=hint)
-    say(BUILD, f"{names}: building on {host.node}")
+    _report(names, f"building on {host.node}")
+    owners = {built: users[0].name for built, users in _users(props).items()}
     try:
         images.build(
             host,
             image,
-            context,
+            images.Files(Path(recipe.folder), context.listing(), props["stack"], owners[image], [*owners.values()]),
             dockerfile=recipe.dockerfile,
             options=recipe.options,
             secrets={name: base64.b64decode(secret_text.to_base64(value)) for name, value in recipe.secrets.items()},
             logins=sources["logins"],
             timeout=props["timeout"],
+            report=partial(_report, names),
         )
     except CommandFailed as error:
         cause, *log = error.cause.splitlines()
         for line in log:
             say(props["stack"], f"{OUTPUT}{line}")
-        raise CommandFailed(action, target=error.target, cause=cause, hint=error.hint) from None
+        raise type(error)(action, target=error.target, cause=cause, hint=error.hint) from None
 
 
 class Images(Resource, module="swarm", name="Images"):

@@ -1,9 +1,7 @@
 """The name of a built image depends only on its inputs."""
 
-import io
 import os
 import subprocess
-import tarfile
 
 import pytest
 
@@ -43,8 +41,9 @@ def image(project, keys="build: app", **env):
 def test_dockerignore_patterns_exclude_files_from_the_context(project, patterns, excluded):
     for name in FILES:
         project.put(f"context/{name}", name)
-    with tarfile.open(fileobj=io.BytesIO(context.Context(project.folder / "context", patterns).archive())) as archive:
-        assert {entry.name for entry in archive if entry.isfile()} == set(FILES) - set(excluded)
+    listing, kept = context.Context(project.folder / "context", patterns).listing(), set(FILES) - set(excluded)
+    assert {name for name, value in listing.items() if value != "d"} == kept
+    assert {listing[name.rpartition("/")[0]] for name in kept if "/" in name} <= {"d"}
 
 
 def test_times_group_permissions_and_ignored_files_keep_the_name(project, app):
@@ -145,6 +144,67 @@ def test_the_advised_command_checks_a_submodule_out(project, app, monkeypatch):
     subprocess.run("git init -q && git add . && git commit -qm a", shell=True, cwd=library, check=True)
     script = f"git init -q && git submodule -q add {library} lib && git commit -qm a && git submodule -q deinit lib"
     subprocess.run(script, shell=True, cwd=app.parent, check=True)
+    app.with_name(".dockerignore").write_text(".git\n")
     (warning,) = project.read("services: {web: {build: app}}").warnings
     subprocess.run(warning.split("`")[1], shell=True, check=True)
     assert (app.parent / "lib/file").is_file()
+
+
+def test_the_name_of_an_image_is_that_of_earlier_releases(project, app):
+    app.with_name("link").symlink_to("main.py")
+    project.put("stacks/shop/app/bin/start", "#!/bin/sh\n").chmod(0o755)
+    assert image(project) == "localhost:0/shop:f3c5181627122743"  # from d78f08f4
+
+
+BESIDE_THE_APP = """\
+include: [more.yaml]
+services:
+  web:
+    build: .
+    env_file: web.env
+    secrets: [key]
+    volumes: ["./conf:/conf:ro", "./[a].ini:/a.ini:ro", "/etc/hosts:/hosts:ro"]
+  worker: {build: .}
+secrets: {key: {file: key.pem}}
+"""
+
+
+@pytest.mark.parametrize("ignore", [".dockerignore", "Dockerfile.dockerignore"])
+def test_the_advised_lines_keep_the_files_of_the_deployment_from_changing_the_image(project, ignore):
+    unrelated = [".git/HEAD", ".env", "web.env", "key.pem", "conf/a", "[a].ini"]
+    files = [project.put(f"stacks/shop/{name}", "A=1\n") for name in unrelated]
+    files.append(project.put("stacks/shop/more.yaml", "services: {db: {image: db}}\n"))
+    project.put("stacks/shop/Dockerfile", "FROM busybox:1\nCOPY . /app\n")
+    main, ignored = project.put("stacks/shop/main.py", "1"), project.put(f"stacks/shop/{ignore}", "")
+    (warning,) = (text for text in project.read(BESIDE_THE_APP).warnings if "dockerignore" in text)
+    golden.check(warning, ".git", "compose.yaml", str(ignored), without=["main.py", "hosts"])
+    ignored.write_text("\n".join(warning.split("`")[1::2]))
+    before = project.read(BESIDE_THE_APP)
+    assert not any("dockerignore" in text for text in before.warnings)
+    for file in files:
+        file.write_text(file.read_text() + "# changed\n")
+    assert project.read(BESIDE_THE_APP + "# changed\n").builds.keys() == before.builds.keys()
+    main.write_text("2")
+    assert project.read(BESIDE_THE_APP).builds.keys() != before.builds.keys()
+
+
+@pytest.mark.parametrize(
+    ("instruction", "patterns", "warns"),
+    [
+        ("COPY . .", "", True),
+        ("COPY --from=base .git /", "", True),
+        ("COPY . .", ".git/**", False),
+        ("COPY . .", "*\n!main.py", False),
+        ("COPY . .", "!/.git", False),
+        ('COPY ["./.git/HEAD", "/"]', "", False),
+        ("RUN --mount=type=bind,source=.git,target=/g true", "", False),
+    ],
+)
+def test_git_gets_no_warning_if_it_is_excluded_or_asked_for(project, app, instruction, patterns, warns):
+    for name, text in {
+        ".git/HEAD": "a",
+        "Dockerfile": f"FROM busybox:1\n{instruction}\n",
+        ".dockerignore": patterns,
+    }.items():
+        project.put(f"stacks/shop/app/{name}", text)
+    assert len(project.read("services: {web: {build: app}}").warnings) == warns

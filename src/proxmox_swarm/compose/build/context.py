@@ -1,4 +1,4 @@
-"""List, hash and pack the files of a build context.
+"""List and hash the files of a build context.
 
 The ``.dockerignore`` rules are those of moby/patternmatcher. docker-py's matcher ignores case, so it omits too much.
 """
@@ -6,17 +6,17 @@ The ``.dockerignore`` rules are those of moby/patternmatcher. docker-py's matche
 from __future__ import annotations
 
 import hashlib
-import io
 import os
 import posixpath
 import re
 import stat
 import tarfile
 from collections.abc import Iterator
-from pathlib import Path
+from functools import cached_property
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-#: The context is sent from memory, and is read in every preview.
+#: The context is read in every preview, and kept on the builder.
 MAX_BYTES = 512 << 20
 _TOKEN = re.compile(r"\*\*/?|\\.|\[(?:\\.|[^]])+]|.", re.DOTALL)
 
@@ -39,22 +39,45 @@ class Context:
         self._folder = folder
         lines = (line.strip() for line in ignore.removeprefix("\ufeff").splitlines() if not line.startswith("#"))
         self._rules = [_rule(line) for line in lines if line]
-        self.entries: list[tarfile.TarInfo] = []
-        size = 0
+
+    @cached_property
+    def entries(self) -> list[tarfile.TarInfo]:
+        """The files, folders and links."""
+        entries, size = [], 0
         for entry in self._walk(""):
-            self.entries.append(entry)
+            entries.append(entry)
             if (size := size + entry.size) > MAX_BYTES:
                 raise InvalidContext(f"it has more than {MAX_BYTES >> 20} MiB")
+        return entries
 
     def digest(self) -> str:
         """Return a hash of the names, contents and executable bits, which is the same in every clone."""
         total = hashlib.sha256()
         for entry in self.entries:
             total.update(os.fsencode(f"{entry.name}\0{entry.type!r}{entry.mode}{entry.linkname}\0"))
-            if entry.isfile():
-                with (self._folder / entry.name).open("rb") as file:
-                    total.update(hashlib.file_digest(file, "sha256").digest())
+            total.update(self._contents.get(entry.name, b""))
         return total.hexdigest()
+
+    def listing(self) -> dict[str, str]:
+        """Return the entries in the form of :data:`proxmox_swarm.host.remote.image_build.Listing`."""
+        found = {}
+        for entry in self.entries:
+            if posixpath.dirname(entry.name) not in found:  # A file can be included from an excluded folder.
+                found |= dict.fromkeys(map(str, PurePosixPath(entry.name).parents[:-1]), "d")
+            if entry.isfile():
+                found[entry.name] = ("x" if entry.mode & stat.S_IXUSR else "f") + self._contents[entry.name].hex()
+            else:
+                found[entry.name] = f"l{entry.linkname}" if entry.issym() else "d"
+        return found
+
+    def has_unasked(self, name: str) -> bool:
+        """Return whether a file, or a file in a folder, is part of the context although no ``!`` line names that path."""
+        if any(rule.includes and rule.prefix == name for rule in self._rules):
+            return False
+        if (path := self._folder / name).is_dir() and not path.is_symlink():
+            entered = self._includes(name) or self._may_include_below(f"{name}/")
+            return entered and any(not entry.isdir() for entry in self._walk(f"{name}/"))
+        return path.is_file() and not path.is_symlink() and self._includes(name)
 
     def empty_folders(self) -> list[Path]:
         """Return the folders that have nothing in them on the disk, which may include the context itself."""
@@ -62,14 +85,16 @@ class Context:
         names = {"", *(entry.name for entry in self.entries if entry.isdir())} - parents
         return [self._folder / name for name in sorted(names) if not any((self._folder / name).iterdir())]
 
-    def archive(self) -> bytes:
-        """Return the files as a compressed tar archive."""
-        packed = io.BytesIO()
-        with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as archive:
-            for entry in self.entries:
-                with (self._folder / entry.name).open("rb") if entry.isfile() else io.BytesIO() as file:
-                    archive.addfile(entry, file)
-        return packed.getvalue()
+    @cached_property
+    def _contents(self) -> dict[str, bytes]:
+        found = {}
+        for entry in filter(tarfile.TarInfo.isfile, self.entries):
+            with (self._folder / entry.name).open("rb") as file:
+                found[entry.name] = hashlib.file_digest(file, "sha256").digest()
+        return found
+
+    def _includes(self, name: str) -> bool:
+        return next((rule.includes for rule in reversed(self._rules) if rule.pattern.fullmatch(name)), True)
 
     def _walk(self, parent: str) -> Iterator[tarfile.TarInfo]:
         for path in sorted((self._folder / parent).iterdir()):
@@ -83,8 +108,7 @@ class Context:
                 entry.size = status.st_size
             else:
                 continue
-            matching = (rule.includes for rule in reversed(self._rules) if rule.pattern.fullmatch(entry.name))
-            if included := next(matching, True):
+            if included := self._includes(entry.name):
                 yield entry
             if entry.isdir() and (included or self._may_include_below(f"{entry.name}/")):
                 yield from self._walk(f"{entry.name}/")

@@ -6,7 +6,9 @@ Every manager has a copy too, because a joining node is given only the managers'
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.host import images as on_host
@@ -29,20 +31,46 @@ from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 ASK_TIMEOUT = 20.0
 RECOVERY_TIMEOUT = 120.0
+#: Seconds in which a copy is repeated after a lost connection, unless the caller has a timeout of its own.
+COPY_TIMEOUT = 600.0
 #: The services that run each image.
 Users = Mapping[str, Sequence[ServiceSpec]]
+
+
+class Provided(NamedTuple):
+    """The nodes that got a copy of an image, and the error of each node that the services can do without."""
+
+    copied: list[str]
+    failed: dict[str, OperationError]
 
 
 class Copies:
     """The built images on the nodes that are online. Raises NoManager, EngineError."""
 
-    def __init__(self, swarm: Swarm, hosts: Sequence[Target]) -> None:
+    def __init__(self, swarm: Swarm, hosts: Sequence[Target], timeout: float = COPY_TIMEOUT) -> None:
         deadline = swarm.deadline(MANAGER_TIMEOUT)
-        self._swarm, self._engine = swarm, swarm.manager(deadline).engine
+        self._swarm, self._engine, self._timeout = swarm, swarm.manager(deadline).engine, timeout
         self._nodes = nodes.by_name(nodes.list_nodes(self._engine, deadline), hosts)
-        online = {host.node: host for host in hosts if host.node in self._nodes and not self._nodes[host.node].is_down}
-        self._present = _ask(swarm, list(online.values()))
-        self._hosts = {name: host for name, host in online.items() if name in self._present}
+        self._online = [host for host in hosts if host.node in self._nodes and not self._nodes[host.node].is_down]
+        self._present = _ask(swarm, self._online)
+        self._used: Users | None = None
+
+    @property
+    def _hosts(self) -> dict[str, Target]:
+        return {host.node: host for host in self._online if host.node in self._present}
+
+    @property
+    def used(self) -> Users:
+        """The built images of the live services and of their previous versions, read once."""
+        if self._used is None:
+            self._used = in_use(self._engine, self._swarm.deadline(MANAGER_TIMEOUT))
+        return self._used
+
+    def ask_again(self) -> None:
+        """Ask the silent nodes once more, after a manager has responded: this computer's link may have been down."""
+        if silent := [host for host in self._online if host.node not in self._present]:
+            nodes.list_nodes(self._engine, self._swarm.deadline(MANAGER_TIMEOUT))
+            self._present |= _ask(self._swarm, silent)
 
     def lacking(self, image: str, users: Sequence[ServiceSpec]) -> list[str]:
         """Return the nodes that need an image and do not have it."""
@@ -50,29 +78,25 @@ class Copies:
 
     def offline(self, users: Sequence[ServiceSpec]) -> list[str]:
         """Return the nodes that need the image of these services, and cannot get it now."""
-        return [name for name, node in self._nodes.items() if name not in self._hosts and _needs(node, users)]
+        return [name for name, node in self._nodes.items() if name not in self._present and _needs(node, users)]
 
-    def provide(self, image: str, users: Sequence[ServiceSpec], build: Callable[[Target], None]) -> list[str]:
-        """Build an image unless a node has it, and copy it. Return the nodes that got a copy. Raises OperationError."""
-        source = next((name for name in self._hosts if image in self._present[name]), None)
-        if source is None:
-            source = self._builder(users)
-            build(self._hosts[source])
-            self._present[source].add(image)
-        origin = self._hosts[source]
+    def provide(
+        self, image: str, users: Sequence[ServiceSpec], build: Callable[[Target], None], report: on_host.Report
+    ) -> Provided:
+        """Build an image unless a node has it, and copy it.
 
-        def copy(name: str) -> None:
-            try:
-                on_host.copy(image, origin, self._hosts[name])
-                self._present[name].add(image)
-            except OperationError:
-                if self._nodes[name].is_active:
-                    raise
-                del self._hosts[name]  # It may be drained because of this fault, so it counts as offline.
-
-        lacking = self.lacking(image, users)
-        map_parallel(copy, lacking)
-        return [name for name in lacking if name in self._hosts]
+        Raises OperationError if the build fails, or the copy to a node that a service cannot do without.
+        """
+        if not self._holders(image):
+            self._present[self._build(users, build, report)].add(image)
+            if not self.lacking(image, users):
+                on_host.Source(image, self._holders(image)[0], self._timeout).describe()
+        provided = self._spread(image, users, report)
+        for name, error in provided.failed.items():
+            if reason := self._why_required(name, image, users):
+                hint = f"{reason}, so no service was changed. {error.hint}"
+                raise type(error)(error.action, target=error.target, cause=error.cause, hint=hint) from None
+        return provided
 
     def await_users(self, images: Collection[str]) -> None:
         """Wait a while for the live services with these images. Their tasks were rejected while a node lacked one."""
@@ -82,14 +106,14 @@ class Copies:
             users = [service for service in now.services if service.spec.image in images and not service.spec.is_job]
             return all(s.healthy or s.unschedulable for s in compute_statuses(users, now.tasks, now.nodes)) or None
 
-        if images:
+        if self.used.keys() & images:
             self._swarm.deadline(RECOVERY_TIMEOUT).poll(recovered, 0.5)
 
-    def restore_previous(self, stack: str) -> None:
-        """Copy a stack's images for rollbacks to the nodes that lack them. They cannot be built again."""
-        for image, users in in_use(self._engine, self._swarm.deadline(MANAGER_TIMEOUT)).items():
-            if users[0].stack == stack and any(image in self._present[name] for name in self._hosts):
-                self.provide(image, users, lambda _: None)
+    def restore_previous(self, stack: str, declared: Collection[str]) -> None:
+        """Copy a stack's images for rollbacks to the nodes that lack them and can take them. They cannot be built again."""
+        for image, users in self.used.items():
+            if users[0].stack == stack and image not in declared and self._holders(image):
+                self._spread(image, users, lambda _: None)
 
     def prune(self, stack: str, declared: Collection[str], *, wait: float = 0) -> None:
         """Remove a stack's images, except those that are declared, deployed, or needed for a rollback.
@@ -104,15 +128,67 @@ class Copies:
                 return None if isinstance(error, EngineError) and error.status == 409 else False
             return True
 
-        deadline = self._swarm.deadline(wait)
-        kept = {*declared, *in_use(self._engine, self._swarm.deadline(MANAGER_TIMEOUT))}
-        for name, host in self._hosts.items():
-            for image in self._present[name] - kept:
+        def clean(host: Target) -> None:
+            for image in self._present[host.node] - kept:
                 if image.startswith(f"{BUILT}{stack.lower()}:"):
                     deadline.poll(partial(remove, host, image), 0.5)
 
-    def _builder(self, users: Sequence[ServiceSpec]) -> str:
-        """Choose the same node each time, for its cache. A worker comes first: a build could slow a manager down."""
+        deadline, kept = self._swarm.deadline(wait), {*declared, *self.used}
+        map_parallel(clean, list(self._hosts.values()))
+
+    def remove_contexts(self, stack: str) -> None:
+        """Remove a stack's build contexts from the nodes that respond. Any node may have been its builder."""
+        locations.ask_each(list(self._hosts.values()), partial(on_host.remove_contexts, stack), ASK_TIMEOUT)
+
+    def _holders(self, image: str) -> list[Target]:
+        return [host for name, host in self._hosts.items() if image in self._present[name]]
+
+    def _spread(self, image: str, users: Sequence[ServiceSpec], report: on_host.Report) -> Provided:
+        source, lacking = on_host.Source(image, self._holders(image)[0], self._timeout), self.lacking(image, users)
+
+        def copy(name: str) -> OperationError | None:
+            try:
+                source.copy_to(self._hosts[name], report)
+            except OperationError as error:
+                return error
+            self._present[name].add(image)
+            return None
+
+        if lacking:
+            source.describe()
+        failed = {name: error for name, error in zip(lacking, map_parallel(copy, lacking), strict=True) if error}
+        return Provided([name for name in lacking if name not in failed], failed)
+
+    def _why_required(self, name: str, image: str, users: Sequence[ServiceSpec]) -> str:
+        """Return why a deployment would fail while a node lacks the image, or "" if Swarm can use other nodes."""
+        node = self._nodes[name]
+        if not (allowed := [spec for spec in users if node.is_active and may_run(spec, node)]):
+            return ""
+        others = [self._nodes[host.node] for host in self._holders(image)]
+        now = retry_until(lambda: Snapshot.read(self._engine), self._swarm.deadline(MANAGER_TIMEOUT))
+        busy = {task.service_id for task in now.tasks if task.node_id == node.id and task.is_wanted}
+        for spec in allowed:
+            if any(service.spec.name == spec.name and service.id in busy for service in now.services):
+                return f"{spec.name} runs on {name}"
+            if not any(other.is_active and may_run(spec, other) for other in others):
+                return f"{spec.name} can run on no node that has the image"
+        return ""
+
+    def _build(self, users: Sequence[ServiceSpec], build: Callable[[Target], None], report: on_host.Report) -> str:
+        """Build on the first builder, or on the second if the first has a full disk. Return the node that did it."""
+        first, *others = self._builders(users)
+        try:
+            build(self._hosts[first])
+        except on_host.DiskFull:
+            if not others:
+                raise
+            report(f"{first} has no space left for the build")
+            build(self._hosts[others[0]])
+            return others[0]
+        return first
+
+    def _builders(self, users: Sequence[ServiceSpec]) -> list[str]:
+        """Keep the same order each time, for the cache. A worker comes first: a build could slow a manager down."""
         allowed = {name: node for name, node in self._nodes.items() if any(may_run(spec, node) for spec in users)}
         action = f"building the image of {', '.join(spec.name for spec in users)}"
         architectures = {node.architecture for node in allowed.values()}
@@ -131,7 +207,7 @@ class Copies:
         if not (able := [name for name in self._hosts if architectures <= {self._nodes[name].architecture}]):
             hint = f"Bring one of {', '.join(sorted(allowed or self._nodes))} online, then run this again."
             raise SwarmError(action, cause="no node of its architecture responds", hint=hint)
-        return min(able, key=rank)
+        return sorted(able, key=rank)
 
 
 def in_use(engine: EngineApi, deadline: Deadline) -> Users:
@@ -146,7 +222,8 @@ def in_use(engine: EngineApi, deadline: Deadline) -> Users:
 
 def supply(swarm: Swarm, engine: EngineApi, node: Node, target: Target) -> None:
     """Copy to a node the images that it may need, before it gets tasks. Raises OperationError."""
-    needed = [image for image, users in in_use(engine, swarm.deadline(MANAGER_TIMEOUT)).items() if _needs(node, users)]
+    used = in_use(engine, swarm.deadline(MANAGER_TIMEOUT))
+    needed = [image for image, users in used.items() if _needs(node, users)]
     own = swarm.access.engine(target)
     if missing := [image for image in needed if not own.has_image(image)]:
         others = (
@@ -155,7 +232,9 @@ def supply(swarm: Swarm, engine: EngineApi, node: Node, target: Target) -> None:
         present = _ask(swarm, hosts := list(filter(None, others)))
         for image in missing:  # An image that none of them has is built again, later in the same run.
             if source := next((host for host in hosts if image in present.get(host.node, ())), None):
-                on_host.copy(image, source, target)
+                # A later refresh finds a spare copy that is missing.
+                with suppress(*() if any(may_run(spec, node) for spec in used[image]) else (on_host.DiskFull,)):
+                    on_host.Source(image, source, COPY_TIMEOUT).copy_to(target)
 
 
 def leave_with_managers(swarm: Swarm, engine: EngineApi, target: Target) -> None:
@@ -164,7 +243,8 @@ def leave_with_managers(swarm: Swarm, engine: EngineApi, target: Target) -> None
         present = _ask(swarm, [*swarm.managers, target])
         for manager in (host for host in swarm.managers if host.node in present):
             for image in (used & present.get(target.node, set())) - present[manager.node]:
-                on_host.copy(image, target, manager)
+                with suppress(on_host.DiskFull):  # The other managers still get their copies.
+                    on_host.Source(image, target, COPY_TIMEOUT).copy_to(manager)
 
 
 def _needs(node: Node, users: Iterable[ServiceSpec]) -> bool:
