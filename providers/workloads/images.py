@@ -90,7 +90,7 @@ class ImagesProvider(Provider[State]):
 def _copies(props: State) -> Copies:
     from proxmox_swarm.swarm.services.built_images import Copies
 
-    return Copies(swarm_of(props), targets(cast(Sequence[Props], props["nodes"])), props["timeout"])
+    return Copies(swarm_of(props), targets(cast(Sequence[Props], props["nodes"])))
 
 
 def _users(props: State) -> Users:

@@ -11,13 +11,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common.deadline import Deadline
-from proxmox_swarm.common.errors import CommandFailed, CommandTimeout, HostError, Unreachable
+from proxmox_swarm.common.errors import CommandFailed, CommandTimeout
+from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host import files, script
-from proxmox_swarm.host.ssh.connection import Connection, wait_for_ssh
+from proxmox_swarm.host.ssh.connection import Connection
 from proxmox_swarm.host.target import Target
 
 if TYPE_CHECKING:
@@ -28,14 +29,12 @@ LOG_LINES = 30
 _MIN_WORD = 6
 #: Seconds between two progress lines, and between two lines about the same step of a build.
 INTERVAL, SAME_STEP_INTERVAL = 5.0, 30.0
-#: Seconds to wait for a host after its connection was lost, and the number of times that a step is started.
-OUTAGE, ATTEMPTS = 90.0, 5
 #: Seconds to inspect an image. A store that only ``docker save`` can read takes that long for a large image.
 INSPECT_TIMEOUT = 600.0
+START_TIMEOUT = 60.0
 _NO_SPACE = ("no space left on device", "disk quota exceeded")
 _FREE_SPACE = "Free disk space on that node, for example with `docker builder prune`, then run this again."
 
-T = TypeVar("T")
 Report = Callable[[str], None]
 
 
@@ -104,7 +103,7 @@ def build(
                 log = log.replace(hidden, "[secret]")
         return log
 
-    code, log = _repeat(partial(_run_build, host, args, context, report, hide), [host], timeout, report)
+    code, log = _run_build(host, args, context, report, hide)
     if code:
         lines = [printable(line[:300]) for line in hide(log).splitlines() if line.strip()][-LOG_LINES:]
         kind, cause, hint = CommandFailed, "the build failed", "No service of this stack was changed."
@@ -115,6 +114,7 @@ def build(
         raise kind(f"building {image}", target=str(host), cause="\n".join([cause, *lines]), hint=hint)
 
 
+@repeatable
 def _run_build(
     host: Target, args: dict[str, Any], context: Files, report: Report, hide: Callable[[str], str]
 ) -> tuple[int, str]:
@@ -123,7 +123,7 @@ def _run_build(
     from proxmox_swarm.host.ssh.dialog import Dialog
 
     command, what = Connection(host).command(script.ARGV, sudo=True), f"building {args['image']}"
-    dialog = Dialog(host, command, script.payload("image_build", args), OUTAGE)
+    dialog = Dialog(host, command, script.payload("image_build", args), START_TIMEOUT)
     # The limit covers the installation of buildx or an earlier build, and the build itself.
     limit, shown, shown_at = Deadline.after(2 * args["timeout"] + 60), "", time.monotonic()
     try:
@@ -170,6 +170,7 @@ def _upload(dialog: Dialog, paths: Sequence[Path], report: Report, host: Target)
     dialog.write(bytes(waiting))
 
 
+@repeatable
 def remove_contexts(stack: str, host: Target) -> None:
     """Remove the build contexts that a host keeps for a Docker stack. Raises HostError."""
     from proxmox_swarm.host.remote.image_build import KEPT
@@ -179,31 +180,32 @@ def remove_contexts(stack: str, host: Target) -> None:
 
 
 class Source:
-    """An image on a host, from which it is copied. A step is repeated after a lost connection, for ``timeout`` seconds."""
+    """An image on a host, from which it is copied."""
 
-    def __init__(self, image: str, host: Target, timeout: float) -> None:
-        self._image, self._host, self._timeout = image, host, timeout
+    def __init__(self, image: str, host: Target) -> None:
+        self._image, self._host = image, host
         self._description: dict[str, Any] = {}
 
+    @repeatable
     def describe(self) -> dict[str, Any]:
         """Read the image's configuration once for all copies, and keep the host from pruning it. Raises HostError."""
         if not self._description:
-            self._description = _repeat(partial(self._ask, self._host, "describe"), [self._host], self._timeout)
+            self._description = self._ask(self._host, "describe")
         return self._description
 
+    @repeatable
     def copy_to(self, target: Target, report: Report = lambda _: None) -> None:
         """Give a host the layers that it lacks, and the image's name once the image works there. Raises HostError."""
-        self.describe()
-        _repeat(partial(self._copy, target, report), [self._host, target], self._timeout, report)
-
-    def _copy(self, target: Target, report: Report) -> None:
-        if (held := self._ask(target, "prepare", **self._description)) is None:
+        prepare = partial(self._ask, target, "prepare", **self.describe())
+        if (held := prepare()) is None:
             return
         try:
             self._stream(target, held, report, whole=False)
         except DiskFull:
             raise
         except CommandFailed as error:
+            if prepare() is None:  # The load collided with one from before a lost connection, which has succeeded.
+                return
             report(f"copying the whole image to {target.node}, after: {error.cause.splitlines()[0]}")
             self._stream(target, [None] * len(held), report, whole=True)
 
@@ -244,30 +246,13 @@ class Source:
         return f"reading {self._image}" if host == self._host else f"loading {self._image} from {self._host.node}"
 
 
-def _repeat(step: Callable[[], T], hosts: Sequence[Target], timeout: float, report: Report = lambda _: None) -> T:
-    """Run a step, and start it again when the hosts respond after a lost connection."""
-    deadline = Deadline.after(timeout)
-    for _ in range(ATTEMPTS - 1):
-        try:
-            return step()
-        except Unreachable as error:
-            if deadline.over:
-                raise
-            report(f"trying again after a lost connection to {error.target}")
-            try:
-                for host in hosts:
-                    wait_for_ssh(host, min(OUTAGE, deadline.left))
-            except HostError:
-                raise error from None
-    return step()
-
-
 def _is_full(text: str) -> bool:
     return any(words in text.lower() for words in _NO_SPACE)
 
 
 def _failure(action: str, host: Target, code: int, stderr: bytes) -> CommandFailed:
-    cause = (stderr.decode(errors="replace").strip() or f"exit code {code}").splitlines()[-1]
+    *earlier, last = (stderr.decode(errors="replace").strip() or f"exit code {code}").splitlines()
+    cause = "\n".join([last, *earlier[-LOG_LINES:]])
     if _is_full(cause):
         return DiskFull(action, target=str(host), cause=cause, hint=_FREE_SPACE)
     return CommandFailed(action, target=str(host), cause=cause, hint="Fix the cause on that node, then run this again.")

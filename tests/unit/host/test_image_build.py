@@ -150,7 +150,7 @@ def test_a_build_goes_on_after_a_reset_and_is_not_started_again(builder):
     builder.runs("sleep 1")
     when_started(builder, builder.server.break_connections)
     builder.build()
-    assert len(builder.started()) == 1 and builder.said
+    assert len(builder.started()) == 1
 
 
 def test_a_build_of_other_sources_stops_an_abandoned_one(builder):

@@ -8,7 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from proxmox_swarm.common.errors import CommandFailed, Unreachable
+from proxmox_swarm.common.errors import CommandFailed, ConnectionBroke
+from proxmox_swarm.common.outage import ATTEMPTS
 from proxmox_swarm.host import images
 from proxmox_swarm.host.remote import image_copy
 from proxmox_swarm.host.ssh import pipe
@@ -92,7 +93,7 @@ def test_only_a_usable_image_gets_its_name(monkeypatch, message, creates, usable
 
 
 LOADED, BROKEN, FULL = (0, b"", b""), (1, b"", b"invalid diffID"), (1, b"", b"\nwrite x: no space left on device")
-LOST = Unreachable("connecting by SSH")
+LOST = ConnectionBroke("connecting by SSH")
 
 
 @pytest.mark.parametrize(
@@ -104,7 +105,7 @@ LOST = Unreachable("connecting by SSH")
         ([{"size": 9}, None], [BROKEN, BROKEN], [False, True], CommandFailed),
         ([{"size": 9}, None], [FULL], [False], images.DiskFull),
         ([{"size": 9}, None], [LOST, LOADED], [False, False], None),
-        ([{"size": 9}, None], [LOST] * images.ATTEMPTS, [False] * images.ATTEMPTS, Unreachable),
+        ([{"size": 9}, None], [LOST] * ATTEMPTS, [False] * ATTEMPTS, ConnectionBroke),
     ],
 )
 def test_the_whole_image_is_sent_only_after_a_partial_load_has_failed(monkeypatch, held, results, whole, error):
@@ -116,7 +117,6 @@ def test_the_whole_image_is_sent_only_after_a_partial_load_has_failed(monkeypatc
         return (0, b""), outcome
 
     monkeypatch.setattr(pipe, "pipe", run)
-    monkeypatch.setattr(images, "wait_for_ssh", lambda *_: None)
     monkeypatch.setattr(images, "Meter", lambda *args: totals.append(args[-1]) or SimpleNamespace(add=None))
     monkeypatch.setattr(
         images.Source, "_ask", lambda _, __, action, **___: held if action == "prepare" else {"sizes": [9, 1]}
@@ -124,7 +124,7 @@ def test_the_whole_image_is_sent_only_after_a_partial_load_has_failed(monkeypatc
     source, target = (Target(node=name, address="192.0.2.1", user="me", host_key="") for name in "ab")
     if error:
         with pytest.raises(error):
-            images.Source(IMAGE, source, 60).copy_to(target)
+            images.Source(IMAGE, source).copy_to(target)
     else:
-        images.Source(IMAGE, source, 60).copy_to(target)
+        images.Source(IMAGE, source).copy_to(target)
     assert [total == 10 for total in totals] == whole

@@ -9,7 +9,7 @@ from typing import Any
 import asyncssh
 
 from proxmox_swarm.host.ssh.loop import call
-from proxmox_swarm.host.ssh.pool import Running, connection_error
+from proxmox_swarm.host.ssh.pool import Running, connection_broke
 
 
 class Dialog(Running):
@@ -34,5 +34,5 @@ class Dialog(Running):
         except BrokenPipeError:
             return False
         except (OSError, asyncssh.Error) as error:
-            raise connection_error(self._target, error) from error
+            raise connection_broke(self._target) from error
         return True

@@ -31,8 +31,6 @@ from proxmox_swarm.swarm.services.rollout.watch import MANAGER_TIMEOUT
 
 ASK_TIMEOUT = 20.0
 RECOVERY_TIMEOUT = 120.0
-#: Seconds in which a copy is repeated after a lost connection, unless the caller has a timeout of its own.
-COPY_TIMEOUT = 600.0
 #: The services that run each image.
 Users = Mapping[str, Sequence[ServiceSpec]]
 
@@ -47,9 +45,9 @@ class Provided(NamedTuple):
 class Copies:
     """The built images on the nodes that are online. Raises NoManager, EngineError."""
 
-    def __init__(self, swarm: Swarm, hosts: Sequence[Target], timeout: float = COPY_TIMEOUT) -> None:
+    def __init__(self, swarm: Swarm, hosts: Sequence[Target]) -> None:
         deadline = swarm.deadline(MANAGER_TIMEOUT)
-        self._swarm, self._engine, self._timeout = swarm, swarm.manager(deadline).engine, timeout
+        self._swarm, self._engine = swarm, swarm.manager(deadline).engine
         self._nodes = nodes.by_name(nodes.list_nodes(self._engine, deadline), hosts)
         self._online = [host for host in hosts if host.node in self._nodes and not self._nodes[host.node].is_down]
         self._present = _ask(swarm, self._online)
@@ -90,7 +88,7 @@ class Copies:
         if not self._holders(image):
             self._present[self._build(users, build, report)].add(image)
             if not self.lacking(image, users):
-                on_host.Source(image, self._holders(image)[0], self._timeout).describe()
+                on_host.Source(image, self._holders(image)[0]).describe()
         provided = self._spread(image, users, report)
         for name, error in provided.failed.items():
             if reason := self._why_required(name, image, users):
@@ -144,7 +142,7 @@ class Copies:
         return [host for name, host in self._hosts.items() if image in self._present[name]]
 
     def _spread(self, image: str, users: Sequence[ServiceSpec], report: on_host.Report) -> Provided:
-        source, lacking = on_host.Source(image, self._holders(image)[0], self._timeout), self.lacking(image, users)
+        source, lacking = on_host.Source(image, self._holders(image)[0]), self.lacking(image, users)
 
         def copy(name: str) -> OperationError | None:
             try:
@@ -234,7 +232,7 @@ def supply(swarm: Swarm, engine: EngineApi, node: Node, target: Target) -> None:
             if source := next((host for host in hosts if image in present.get(host.node, ())), None):
                 # A later refresh finds a spare copy that is missing.
                 with suppress(*() if any(may_run(spec, node) for spec in used[image]) else (on_host.DiskFull,)):
-                    on_host.Source(image, source, COPY_TIMEOUT).copy_to(target)
+                    on_host.Source(image, source).copy_to(target)
 
 
 def leave_with_managers(swarm: Swarm, engine: EngineApi, target: Target) -> None:
@@ -244,7 +242,7 @@ def leave_with_managers(swarm: Swarm, engine: EngineApi, target: Target) -> None
         for manager in (host for host in swarm.managers if host.node in present):
             for image in (used & present.get(target.node, set())) - present[manager.node]:
                 with suppress(on_host.DiskFull):  # The other managers still get their copies.
-                    on_host.Source(image, target, COPY_TIMEOUT).copy_to(manager)
+                    on_host.Source(image, target).copy_to(manager)
 
 
 def _needs(node: Node, users: Iterable[ServiceSpec]) -> bool:
