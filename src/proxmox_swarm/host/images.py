@@ -63,7 +63,7 @@ class Meter:
     def add(self, count: int) -> None:
         """Count transferred bytes."""
         self._done += count
-        if (now := time.monotonic()) - self._shown >= INTERVAL:
+        if (now := time.monotonic()) - self._shown >= INTERVAL and max(self._done, self._total) >= 10**6:
             self._shown, done, total = now, self._done / 1e6, max(self._done, self._total) / 1e6
             self._report(f"{self._doing}, {done:.0f} of {total:.0f} MB, {done / (now - self._started):.1f} MB/s")
 

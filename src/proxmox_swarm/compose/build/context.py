@@ -60,7 +60,7 @@ class Context:
 
     def listing(self) -> dict[str, str]:
         """Return the entries in the form of :data:`proxmox_swarm.host.remote.image_build.Listing`."""
-        found = {}
+        found: dict[str, str] = {}
         for entry in self.entries:
             if posixpath.dirname(entry.name) not in found:  # A file can be included from an excluded folder.
                 found |= dict.fromkeys(map(str, PurePosixPath(entry.name).parents[:-1]), "d")

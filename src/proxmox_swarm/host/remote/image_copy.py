@@ -327,10 +327,10 @@ def main(args: dict[str, Any]) -> Any:
     try:
         if action == "receive":
             threading.Thread(target=keep_writing, daemon=True).start()
-            return load(image, chunks(sys.stdin.buffer))  # type: ignore[func-returns-value]
+            return load(image, chunks(sys.stdin.buffer))
         info = json.load(request("GET", "/info"))
         if action == "send":
-            return send(info, image, args["held"], whole=args["whole"])  # type: ignore[func-returns-value]
+            return send(info, image, args["held"], whole=args["whole"])
         protect_from_pruning(*args["prune_unit"])
         if action == "prepare":
             return prepare(info, image, args["config"].encode(), args["sizes"])
