@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import base64
+import errno
 import json
+import os
 import time
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -32,7 +34,7 @@ INTERVAL, SAME_STEP_INTERVAL = 5.0, 30.0
 #: Seconds to inspect an image. A store that only ``docker save`` can read takes that long for a large image.
 INSPECT_TIMEOUT = 600.0
 START_TIMEOUT = 60.0
-_NO_SPACE = ("no space left on device", "disk quota exceeded")
+_NO_SPACE = (os.strerror(errno.ENOSPC).lower(), "disk quota exceeded")
 _FREE_SPACE = "Free disk space on that node, for example with `docker builder prune`, then run this again."
 
 Report = Callable[[str], None]

@@ -285,6 +285,7 @@ def build(args: dict[str, Any], kept: Kept, activity: Activity) -> tuple[int, st
                     return 1, "the engine did not give the image its name"
             finally:
                 process.terminate()
+                process.communicate()  # `timeout` prints before it passes the signal on, so a closed pipe would kill it.
                 request(f"/images/{unchecked}", "DELETE")
     return process.returncode, "".join(log)[-(1 << 20) :] * bool(process.returncode)
 

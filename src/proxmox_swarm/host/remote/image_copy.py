@@ -18,6 +18,7 @@ differently. With any other digest it runs the image but cannot export it (moby 
 from __future__ import annotations
 
 import base64
+import errno
 import gzip
 import hashlib
 import http.client
@@ -291,7 +292,7 @@ def prepare(info: dict[str, Any], image: str, config: bytes, sizes: list[int]) -
     # A load that fills the disk would also stop a manager's Raft log. containerd has a folder of its own.
     if (free := disk.f_bfree * disk.f_frsize) < needed and not uses_containerd(info):
         raise Refused(
-            f"no space left on device: {info['DockerRootDir']} has {free // 10**6} of {needed // 10**6 + 1} MB"
+            f"{os.strerror(errno.ENOSPC)}: {info['DockerRootDir']} has {free // 10**6} of {needed // 10**6 + 1} MB"
         )
     return held
 

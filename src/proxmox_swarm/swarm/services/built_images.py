@@ -180,7 +180,7 @@ class Copies:
         except on_host.DiskFull:
             if not others:
                 raise
-            report(f"{first} has no space left for the build")
+            report(f"{first} is too full to build")
             build(self._hosts[others[0]])
             return others[0]
         return first
