@@ -84,6 +84,7 @@ def test_an_image_is_rebuilt_with_its_only_node_and_removed_with_its_stack(swarm
     swarm.declare(nodes=REBUILT)
     cli(swarm, "up")
     assert docker(swarm, "images -q localhost:0/tool") == ""
+    assert swarm.ssh(ADDRESS[MANAGER], "ls /var/cache/proxmox-swarm/builds") == ""
 
 
 def test_plain_pulumi_builds_once_and_a_preview_does_not(swarm, tmp_path):
