@@ -166,7 +166,9 @@ def test_a_build_survives_an_outage_and_runs_once(swarm, fault):
 
 @pytest.mark.parametrize("fault", ["reset", "blackhole"])
 def test_a_copy_survives_an_outage(swarm, fault):
-    write(swarm, "shop", {"app/Dockerfile": dockerfile(10, f"yes {fault} | head -c 30m > /more"), "app/app.txt": fault})
+    write(
+        swarm, "shop", {"app/Dockerfile": dockerfile(10, f"head -c 30m /dev/urandom > /{fault}"), "app/app.txt": fault}
+    )
     on(swarm, BUILDER, "tc qdisc add dev eth0 root tbf rate 30mbit burst 256k latency 100ms")
     try:
         done = swarm.interrupted("deploy shop --yes", getattr(swarm.link, fault), when=" MB/s")
