@@ -22,6 +22,7 @@ COMPOSE = [
     "lab/stacks/shipped/test_lemp",
 ]
 TRANSITIONS = "lab/stacks/transitions/*"
+BUILD_COSTS = "lab/stacks/deploy/test_build_costs"
 HOMES = "lab/stacks/test_data_homes"
 DATA_LOSS = "lab/nodes/test_data_loss"
 RESTORED_APP = "lab/recovery/test_restored_application"
@@ -30,6 +31,7 @@ DUMPS = ["lab/recovery/test_database_dumps", "lab/recovery/test_volume_backups",
 SERVICES = [
     DEPLOY,
     BUILD,
+    BUILD_COSTS,
     REQUESTS,
     HOMES,
     TRANSITIONS,
@@ -340,9 +342,10 @@ AREAS = {
         ["compose/", "compose/capacity/", "compose/policy/", "compose/resolve/", "compose/translate/"], COMPOSE
     ),
     **{
-        path: [BUILD, TUTORIAL]
-        for path in ("compose/build/", "compose/translate/builds", "host/images", "host/remote/image_build")
+        path: [BUILD, BUILD_COSTS, TUTORIAL]
+        for path in ("compose/build/", "compose/translate/builds", "host/images", "host/remote/image_")
     },
+    "host/ssh/dialog": [BUILD, BUILD_COSTS],
     **{path: [BUILD] for path in ("compose/translate/migrations", "operations/stacks/run")},
     **{
         f"{folder}/deploy": [DEPLOY, BUILD]
@@ -355,7 +358,7 @@ AREAS = {
     "swarm/membership/drain": [*MEMBERS, REQUESTS, WAITING],
     "compose/shipped/": ["lab/stacks/test_stack_values"],
     **{path: ["lab/stacks/test_stack_values"] for path in ("compose/first_start", "components/docker_stacks/values")},
-    "tests/lab/stacks/deploy/": [DEPLOY, BUILD, REQUESTS, TUTORIAL, ONE_WRITER],
+    "tests/lab/stacks/deploy/": [DEPLOY, BUILD, BUILD_COSTS, REQUESTS, TUTORIAL, ONE_WRITER],
     **dict.fromkeys(
         ("swarm/services/one_writer", "swarm/services/running_jobs", "swarm/data/shared_data"),
         (ONE_WRITER, TRANSITIONS, DEPLOY),

@@ -28,6 +28,7 @@ from proxmox_swarm.compose import (
     start_order,
     volume_prefix,
 )
+from proxmox_swarm.compose.build import unrelated
 from proxmox_swarm.compose.build.recipe import Recipe
 from proxmox_swarm.compose.document import Place, Table, listed
 from proxmox_swarm.compose.project_files import Content
@@ -171,7 +172,7 @@ def _read_or_raise(
     with suppress(Stop), report.collecting():
         env = {**env_files.read(env_file, sources.env, report), **sources.env}
         files = [Path(os.path.abspath(path)) for path in sources.files]  # noqa: PTH100 - keeps links, as Docker does
-        spec = _read(report, replace(sources, files=files, env=env), docker, project)
+        spec = _read(report, replace(sources, files=files, env=env), docker, project, env_file)
     given, scripts = shipped.Given(spec.name, env, sources.env, env_file), [one.data for one in spec.configs.values()]
     checked = shipped.examine(given, sources.files, None if report.failed else spec.written, scripts)
     if report.failed:
@@ -179,10 +180,12 @@ def _read_or_raise(
     return replace(spec, variables=checked)
 
 
-def _read(report: Report, sources: Sources, docker: Path, project: Path) -> StackSpec:
+def _read(report: Report, sources: Sources, docker: Path, project: Path, env_file: Sequence[Path]) -> StackSpec:
     name = report.stack
     resolved = resolve(sources, report)
     written, translation = dialect.translate(resolved, sources, report)
+    own_files = [*sources.files, *env_file, sources.base / ".env", *sorted(project.glob("Pulumi.*.yaml"))]
+    unrelated.warn(resolved, written, translation.builds, own_files, report)
     outcome, incomplete = fault_search.search(written, partial(stack_deploy.run, name, docker=docker), report)
     recorded = outcome.recorded
     sent = {service: ServiceSpec(body) for service, body in recorded.made["services"].items()}

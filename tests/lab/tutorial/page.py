@@ -61,7 +61,7 @@ def _actions(before: str, language: str, body: str) -> list[Command] | list[Edit
         assert not start, body
         return [Command(*command.split("\n", 1)) for command in commands]
     paths = re.findall(r"`\./(stacks/[\w/]+(?:\.\w+|/Dockerfile))`", before.strip().rpartition("\n")[2])
-    assert language in ("python", "yaml", "dockerfile", "diff") and len(paths) == 1, (
+    assert language in ("python", "yaml", "dockerfile", "gitignore", "diff") and len(paths) == 1, (
         f"neither commands nor a file: {body}"
     )
     if language != "diff":

@@ -34,6 +34,8 @@ SYSTEMD = Path("/run/systemd/system")
 SNAP = Path("/snap/docker")
 STATE = Path("/var/lib/proxmox-swarm")
 STACK = STATE / "stack"
+#: Has the build contexts of image_build.py.
+CACHE = Path("/var/cache/proxmox-swarm")
 BRIDGE = "docker_gwbridge"
 #: The engine disconnects its ingress endpoint from the bridge shortly after it has left the swarm.
 DISCONNECT = 10.0
@@ -161,6 +163,7 @@ def release(timeout: float) -> list[str]:
         RESOLV.symlink_to(notes["resolv_link"])
     for name in ("authorized-keys.json", "docker-install-unfinished", STACK.name):
         (STATE / name).unlink(missing_ok=True)
+    shutil.rmtree(CACHE, ignore_errors=True)
     undo.finish(undo.HOST)
     return leftovers
 

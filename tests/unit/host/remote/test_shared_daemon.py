@@ -78,7 +78,9 @@ def test_an_invalid_key_leaves_the_file_unchanged(host):
 def test_the_release_restores_bytes_and_mode(host):
     declare({"log-driver": "local", "labels": ["a=b"]})
     declare({})
+    (host_claim.CACHE / "builds/shop").mkdir(parents=True)
     assert host_claim.release(1) == []
+    assert not host_claim.CACHE.exists()
     assert (host.file.read_text(), host.file.stat().st_mode & 0o777) == (ORIGINAL, 0o640)
     assert not host_claim.STATE.exists()
 

@@ -17,6 +17,7 @@ from proxmox_swarm.swarm.engine.errors import OperationError, SwarmError
 from proxmox_swarm.swarm.engine.service_view import Service
 from proxmox_swarm.swarm.engine.task_view import NO_IMAGE, NOT_PULLED, Task
 from proxmox_swarm.swarm.objects.placement import BUILT_FOR, wrong_architecture
+from proxmox_swarm.swarm.services.images import is_built
 from proxmox_swarm.swarm.services.rollout import blocked, data_health, health
 from proxmox_swarm.swarm.services.rollout.data_problem import DataProblem
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
@@ -59,6 +60,10 @@ _HINTS = (
     ("no suitable node", "Label a node, relax the constraint, or free up resources."),
     ("has no addresses", "Give the network another subnet."),
     ("no free address", "Give the network a larger subnet: each task, each service and each node needs an address."),
+)
+_NOT_COPIED = (
+    "The image was built in the swarm, and that node has no copy of it. Check that the node responds and has free disk "
+    "space. `proxmox-swarm up` then copies the image."
 )
 #: The node and the path of a bind mount that the node does not have (moby volume/mounts/validate.go).
 _NO_PATH = re.compile(r' on (\S+): .*bind source path does not exist: ([^"]+)"')
@@ -177,6 +182,8 @@ def explain(
     reason = failure.reason
     progress = progress_of(status, serving) if status and ending in ("late", "blocked", "crashing") else ""
     hint = next((hint for text, hint in _HINTS if re.search(text, reason)), "")
+    if is_built(failure.image) and re.search(NOT_PULLED, reason):
+        hint = _NOT_COPIED
     if missing := _NO_PATH.search(reason):
         node, path = missing.groups()
         hint = (
