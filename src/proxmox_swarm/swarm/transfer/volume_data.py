@@ -9,12 +9,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from proxmox_swarm.common.meter import Meter, format_size
 from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.plural import counted
 from proxmox_swarm.host.script import run_script, run_with_output_of, run_with_progress
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
-from proxmox_swarm.swarm.transfer.meter import Meter, format_size
 
 CONNECT_TIMEOUT = 20.0
 #: Seconds allowed for reading a whole volume.

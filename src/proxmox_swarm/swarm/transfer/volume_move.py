@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
+from proxmox_swarm.common.meter import Meter, format_size
 from proxmox_swarm.swarm.engine.errors import SwarmError
-from proxmox_swarm.swarm.transfer.meter import Meter, format_size
 from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData
 
 _NEW_FOLDER = (stat.S_IFDIR | 0o755, 0, 0)

@@ -11,9 +11,9 @@ from typing import Any
 from urllib.parse import unquote
 
 from proxmox_swarm.common import cluster_time
+from proxmox_swarm.common.meter import format_size
 from proxmox_swarm.common.plural import format_duration
 from proxmox_swarm.swarm.data import volume_names
-from proxmox_swarm.swarm.transfer.meter import format_size
 
 #: The seconds after an empty start during which a restore prefers the earlier data.
 EMPTY_START = 7 * 86400

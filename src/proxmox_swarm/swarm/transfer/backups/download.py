@@ -19,6 +19,7 @@ from typing import IO, Any
 
 from proxmox_swarm.common import atomic
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.meter import Meter
 from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host.output import output_of
@@ -26,7 +27,6 @@ from proxmox_swarm.swarm.transfer.backups import selection
 from proxmox_swarm.swarm.transfer.backups.agents import SCRIPT, Agent, Agents
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.backups.selection import Restore
-from proxmox_swarm.swarm.transfer.meter import Meter
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 
 #: The number of names that an error lists.

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from proxmox_swarm.common import manual
+from proxmox_swarm.common.meter import Meter, format_size
 from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.swarm.data import mounts, volume_names
 from proxmox_swarm.swarm.engine.errors import SwarmError
@@ -18,7 +19,6 @@ from proxmox_swarm.swarm.services import deploy, one_off
 from proxmox_swarm.swarm.transfer.backups.agents import Agent
 from proxmox_swarm.swarm.transfer.backups.catalog import Backup
 from proxmox_swarm.swarm.transfer.backups.dump_load import DumpLoad, LoadFailed
-from proxmox_swarm.swarm.transfer.meter import Meter, format_size
 from proxmox_swarm.swarm.transfer.move.request import Cluster
 from proxmox_swarm.swarm.transfer.volume_data import DataPath, Measurement, VolumeData
 

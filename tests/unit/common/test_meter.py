@@ -1,6 +1,6 @@
 """A long transfer prints its node, its bytes and its rate, in few lines."""
 
-from proxmox_swarm.swarm.transfer.meter import Meter
+from proxmox_swarm.common.meter import Meter
 from tests import golden
 
 
