@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, Any, cast, overload
 
 import pulumi
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.arguments import cluster as arguments
 from proxmox_swarm.components.base import options
 from proxmox_swarm.components.cluster_args import SwarmClusterArgs
@@ -47,7 +48,6 @@ from proxmox_swarm.providers.swarm.cluster import Cluster
 from proxmox_swarm.providers.swarm.member import Member
 from proxmox_swarm.providers.workarounds import sibling, silent_exit
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ import pulumi.runtime
 
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base import recorded
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.settings import includes, secret_commands
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.secret_commands import FromCommand
 from proxmox_swarm.settings.stackfile import ENCRYPTED
 from proxmox_swarm.state.deploy_scope import DeployScope

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.compose import deployed
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 
 

@@ -12,6 +12,7 @@ import pulumi
 import pulumi.runtime
 
 from proxmox_swarm.common.fields import UNKNOWN
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base import recorded
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.docker_stacks import compose_files
@@ -26,7 +27,6 @@ from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.base import live_swarm
 from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.engine.constraint import Constraint
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 from proxmox_swarm.swarm.objects.placement import may_run

@@ -15,12 +15,12 @@ import pulumi
 import pulumi.runtime
 
 from proxmox_swarm.common.finding import refusals_in, warnings_in
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.features import firewall
 from proxmox_swarm.components.machines.kinds import declared_nodes
 from proxmox_swarm.compose import capacity, checks
 from proxmox_swarm.compose.compose import Faults, StackSpec, read_declared, services_of
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.schema import Stack
 from proxmox_swarm.settings.stackfile import encrypted_variables
 from proxmox_swarm.state import State

@@ -14,6 +14,7 @@ import pulumi
 
 from proxmox_swarm.common.fields import UNKNOWN
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base import recorded
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.docker_stacks.own_stack import known_spec
@@ -22,7 +23,6 @@ from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.volume_options import unmountable
 from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.swarm.engine.service_view import ServiceSpec
 

@@ -10,6 +10,7 @@ from typing import Any
 import pulumi
 
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.base.logins import Logins
 from proxmox_swarm.components.base.own_swarm import takes_over_swarm
@@ -25,7 +26,6 @@ from proxmox_swarm.providers.base import live_swarm
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.providers.workloads.volumes import Volumes
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.swarm import RecordedService, RecordedVolumes
 from proxmox_swarm.swarm.data import volume_names

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.machines.base import Machine
 from proxmox_swarm.components.machines.existing_host import ExistingHost
 from proxmox_swarm.compose.capacity import DeclaredNode
@@ -12,7 +13,6 @@ from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.providers.workarounds import current_run
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.settings.model import AnyNode, HostNode, Settings
-from proxmox_swarm.settings.run_options import RunOptions
 
 
 def machine_for(settings: Settings, node: AnyNode) -> Machine:

@@ -12,6 +12,7 @@ import pulumi
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base import attributes, dependencies, recorded
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.docker_stacks import command_secrets, handover
@@ -34,7 +35,6 @@ from proxmox_swarm.providers.workarounds.wire_values import plain
 from proxmox_swarm.providers.workloads.network import Network
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, Resource, State, Urn
 from proxmox_swarm.state.deploy_scope import DeployScope, Kept
 from proxmox_swarm.swarm.objects import network_spec, versioned_names

@@ -14,6 +14,7 @@ import pulumi
 import pulumi.runtime
 
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base import recorded
 from proxmox_swarm.components.docker_stacks import handover
 from proxmox_swarm.components.docker_stacks.data_plan import Proposals
@@ -30,7 +31,6 @@ from proxmox_swarm.components.planning import engine_upgrade, fact_labels, refre
 from proxmox_swarm.components.planning.checks import managers, node_events, stages
 from proxmox_swarm.components.planning.last_up import read_last_up
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State, protection
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.docker_stacks import handover
 from proxmox_swarm.components.docker_stacks.planned import Planned
 from proxmox_swarm.components.machines.proxmox import rebuild_reasons
 from proxmox_swarm.components.planning.checks import stages
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 
 

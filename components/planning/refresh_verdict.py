@@ -6,8 +6,8 @@ import asyncio
 import time
 from pathlib import Path
 
+from proxmox_swarm.common.run_options import CONTINUE, RunOptions
 from proxmox_swarm.providers.workarounds import silent_exit
-from proxmox_swarm.settings.run_options import CONTINUE, RunOptions
 
 #: The seconds to wait. The verdict usually exists before the program starts. If none arrives, the command was killed.
 TIMEOUT = 60.0

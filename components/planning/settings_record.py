@@ -9,11 +9,11 @@ import pulumi
 import pulumi.runtime
 
 from proxmox_swarm.common import atomic
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.docker_stacks.planned import encrypted_env
 from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.settings.model import Settings
 from proxmox_swarm.settings.record import OUTPUT, Record
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.stackfile import encrypted_paths
 from proxmox_swarm.state import Kind, State
 

@@ -68,7 +68,7 @@ def announce_member_change(olds: Props, news: Props) -> None:
 
 def check_rebuild(host: Props) -> None:
     """Announce the data that is lost with a VM, unless the program has. Raises OperationError without permission."""
-    from proxmox_swarm.settings.run_options import RunOptions
+    from proxmox_swarm.common.run_options import RunOptions
     from proxmox_swarm.swarm.data.node_loss import BOOT_DISK, Event, rebuild_refusal
 
     node, run = host["node"], RunOptions.of(os.environ)

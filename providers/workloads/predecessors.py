@@ -19,7 +19,7 @@ KEY = "predecessors"
 
 def objections(name: str, others: Mapping[str, object]) -> list[CheckFailure]:
     """Return a failure if a run with ``--target`` would change other resources, which that option promises not to do."""
-    from proxmox_swarm.settings.run_options import RunOptions
+    from proxmox_swarm.common.run_options import RunOptions
 
     # `deploy` looks for predecessors only among its targets.
     if not others or provider_run.current.declared.is_whole_run() or RunOptions.of(os.environ).deploy_scope:

@@ -190,7 +190,7 @@ def _report_trouble(name: str, outputs: Props, reason: str, inputs: Props | None
 
 def _is_probe(olds: State) -> bool:
     """Return whether a diff has no effect. After its last step, ``deploy`` is asked what deleting each target would do."""
-    from proxmox_swarm.settings.run_options import RunOptions
+    from proxmox_swarm.common.run_options import RunOptions
 
     run, checked = RunOptions.of(os.environ), provider_run.current.checked_services
     if not run.deploy_scope:
@@ -295,7 +295,7 @@ def _apply(
     props: State, olds: State | None = None, *, renew: bool, repair: bool = False, long_running: bool = False
 ) -> dict[str, Any]:
     """Deploy the service, and return its outputs. A service that fails to converge is reported, and also recorded."""
-    from proxmox_swarm.settings.run_options import RunOptions
+    from proxmox_swarm.common.run_options import RunOptions
     from proxmox_swarm.swarm.data import homes
     from proxmox_swarm.swarm.services import deploy, digests
 

@@ -38,7 +38,7 @@ from pulumi.dynamic import Resource
 from provider import Provider
 from proxmox_swarm.components.base import recorded
 from proxmox_swarm.components.planning import refresh_verdict
-from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.common.run_options import RunOptions
 
 class Thing(Resource):
     pass

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from proxmox_swarm.common.effects import Effect, Impact
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base.effects import announce
 from proxmox_swarm.components.machines.proxmox import disks
 from proxmox_swarm.proxmox import devices, failover, ownership
@@ -15,7 +16,6 @@ from proxmox_swarm.proxmox.api.connection import user
 from proxmox_swarm.proxmox.hosts import NO_MEMBER, locate_vms, unavailable_hosts
 from proxmox_swarm.proxmox.rights import orders_start
 from proxmox_swarm.settings.model import Node, Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State, renamed_hosts
 
 

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 import pulumi
 import pulumi_proxmoxve as pve
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.machines.proxmox import rebuild
 from proxmox_swarm.providers.nodes.claim import Claim
 from proxmox_swarm.settings.model import Node
-from proxmox_swarm.settings.run_options import RunOptions
 
 #: Properties that are never changed, as pulumi-proxmoxve names them. Those that the provider does not read from
 #: Proxmox VE, such as ``rebootAfterUpdate``, are not listed.

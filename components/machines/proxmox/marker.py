@@ -7,9 +7,9 @@ from itertools import count
 
 import pulumi
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.machines.kinds import has_credentials
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.state.marker import with_recorded
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import reduce
 
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base.effects import announce
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.base.logins import Logins
@@ -24,7 +25,6 @@ from proxmox_swarm.providers.swarm import member_facts
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.derive import holder_name
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.machines import RecordedHost
 from proxmox_swarm.swarm.data.data_survey import Survey

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from proxmox_swarm.common.finding import Finding
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.base.findings import enforce
 from proxmox_swarm.components.base.own_swarm import takes_over_swarm
 from proxmox_swarm.components.docker_stacks import compose_files, handover
@@ -29,7 +30,6 @@ from proxmox_swarm.compose import routes
 from proxmox_swarm.compose.compose import services_of
 from proxmox_swarm.providers.workloads.service_data import recorded_spec
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 
 

@@ -82,7 +82,7 @@ RemoveOption = Annotated[
 
 def _allow_data_loss(nodes: list[str] | None) -> list[str] | None:
     if nodes:
-        from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS
+        from proxmox_swarm.common.run_options import ALLOW_DATA_LOSS
 
         os.environ[ALLOW_DATA_LOSS] = " ".join([*os.environ.get(ALLOW_DATA_LOSS, "").split(), *nodes])
     return nodes

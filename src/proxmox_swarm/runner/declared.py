@@ -15,6 +15,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.runner import sessions, settings_source
 from proxmox_swarm.runner.backend import has_backend
@@ -23,7 +24,6 @@ from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import project_name, read_settings
 from proxmox_swarm.settings import Settings, SettingsError, secret_commands
 from proxmox_swarm.settings.record import Record
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 
 

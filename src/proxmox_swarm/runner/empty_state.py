@@ -17,12 +17,12 @@ import yaml
 
 from proxmox_swarm.common import manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.runner import machines, sessions
 from proxmox_swarm.runner.environment import has_proxmox_credentials, pulumi_home
 from proxmox_swarm.runner.settings_source import is_in_program
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import file_errors, project_name
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.settings.stackfile import ENCRYPTED, read_stack_file
 from proxmox_swarm.settings.yaml_values import read_yaml
 from proxmox_swarm.toolchain import Toolchain, keep_no_logs

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from proxmox_swarm.common import atomic
+from proxmox_swarm.common.run_options import CONTINUE, STOP, RunOptions
 from proxmox_swarm.common.steps import BOARD, Step
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import CONTINUE, STOP, RunOptions
 from proxmox_swarm.state import Kind, Resource, State
 from proxmox_swarm.state.resource import SIGNATURE, Json
 

@@ -20,6 +20,7 @@ from proxmox_swarm.common import atomic, hints
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.default_stack import config_home, declared
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions, with_lenient_rules
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.providers.workarounds import file_backend
 from proxmox_swarm.runner import backend_errors, backend_url, lock, sessions
@@ -29,7 +30,6 @@ from proxmox_swarm.runner.lock import Lock
 from proxmox_swarm.runner.settings_source import is_in_program
 from proxmox_swarm.runner.stack_settings import key_fields, project_name, top_level
 from proxmox_swarm.settings import edit
-from proxmox_swarm.settings.run_options import RunOptions, with_lenient_rules
 from proxmox_swarm.state import State
 
 #: The subcommands that change nothing, and are repeated if the connection to the backend fails.

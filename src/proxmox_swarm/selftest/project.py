@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 
-from proxmox_swarm.common import atomic
+from proxmox_swarm.common import atomic, run_options
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.file_lock import try_lock
 from proxmox_swarm.host.target import Target
@@ -25,7 +25,7 @@ from proxmox_swarm.runner import known_hosts, sessions, temp_folder
 from proxmox_swarm.runner.run import run_folder, state_home
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.selftest.plan import TEST_PROJECT, Config, Plan
-from proxmox_swarm.settings import edit, run_options
+from proxmox_swarm.settings import edit
 
 POLL_INTERVAL = 0.2
 #: Seconds without output after which the command prints that it is still running.

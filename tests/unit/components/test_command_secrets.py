@@ -11,11 +11,11 @@ import pulumi
 import pytest
 from pulumi import runtime
 
+from proxmox_swarm.common.run_options import with_lenient_rules
 from proxmox_swarm.components import stack_config
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.runner.secret_values import with_secret_values
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import with_lenient_rules
 from proxmox_swarm.settings.secret_commands import KEEP_VARIABLE
 from proxmox_swarm.settings.stackfile import ENCRYPTED
 from tests.unit.components import graph

@@ -10,10 +10,10 @@ import pulumi
 import pytest
 from pydantic import SecretStr
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.docker_stacks import handover, planned
 from proxmox_swarm.components.planning import preflight
 from proxmox_swarm.compose.project_files import Content
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind
 from proxmox_swarm.swarm.engine.managers import Swarm
 from proxmox_swarm.swarm.services import image_check

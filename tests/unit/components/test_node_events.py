@@ -10,13 +10,13 @@ import pytest
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.effects import Impact
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.components.docker_stacks.planned import Planned
 from proxmox_swarm.components.machines.proxmox.rebuild_reasons import reasons
 from proxmox_swarm.components.planning.checks import node_events
 from proxmox_swarm.providers.base import live_swarm, provider_run
 from proxmox_swarm.providers.nodes import node_data
 from proxmox_swarm.providers.nodes.first_boot import FirstBootProvider
-from proxmox_swarm.settings.run_options import ALLOW_DATA_LOSS, RunOptions
 from proxmox_swarm.swarm.data.data_survey import Survey
 from proxmox_swarm.swarm.data.homes import Home
 from proxmox_swarm.swarm.data.node_loss import ALL_DISKS, Event, NodeData

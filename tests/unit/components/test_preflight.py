@@ -9,6 +9,7 @@ import pulumi
 import pytest
 from proxmoxer.core import ResourceException
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.machines.proxmox import host_checks, rebuild, stale_uploads
 from proxmox_swarm.components.planning import preflight
 from proxmox_swarm.lab.pve.faults import Fault
@@ -17,7 +18,6 @@ from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.proxmox.api import client
 from proxmox_swarm.settings import load, read_stack_file
 from proxmox_swarm.settings.parse import NO_PROXMOX
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State, protection
 from tests.unit.components import graph
 from tests.unit.lab.pve.support import Cluster

@@ -10,10 +10,10 @@ from typing import Any
 import pulumi
 import pytest
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.planning.last_up import LastUp, last_up
 from proxmox_swarm.components.virtual_machine import OWN_DISKS
 from proxmox_swarm.proxmox import endpoint
-from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
 from tests.unit.components.graph import (
     PRIVATE,

@@ -10,13 +10,13 @@ import pulumi
 import pytest
 
 from proxmox_swarm.common.marker import marker_of
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.machines.proxmox import host_checks
 from proxmox_swarm.components.machines.proxmox.marker import with_marker
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.lab.pve.schema.formats import _TAG
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.proxmox.api.client import Guest
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.marker import with_recorded
 from tests.unit.components import graph

@@ -10,12 +10,12 @@ import pytest
 from pulumi.runtime.mocks import MockMonitor
 
 from proxmox_swarm.common import atomic
+from proxmox_swarm.common.run_options import CONTINUE, RunOptions
 from proxmox_swarm.components.stack_config import read_settings
 from proxmox_swarm.components.swarm_cluster import SwarmCluster
 from proxmox_swarm.host import first_boot
 from proxmox_swarm.providers.workarounds import silent_exit
 from proxmox_swarm.proxmox import endpoint
-from proxmox_swarm.settings.run_options import CONTINUE, RunOptions
 from proxmox_swarm.state import Kind, protection
 from tests.unit.components.graph import ROOT, Graph, prod, run, run_main, stack_config
 

@@ -6,12 +6,12 @@ from dataclasses import replace
 import pulumi
 import pytest
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.docker_stacks import planned
 from proxmox_swarm.components.planning import preflight
 from proxmox_swarm.components.planning.checks import workload_checks
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.compose.project_files import Content
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.state.urn import DYNAMIC
 from proxmox_swarm.swarm.objects import live_subnets, network_spec, versioned_names

@@ -9,8 +9,8 @@ from typing import Any
 import pulumi
 import pytest
 
+from proxmox_swarm.common.run_options import VARIABLE, with_lenient_rules
 from proxmox_swarm.components import login
-from proxmox_swarm.settings.run_options import VARIABLE, with_lenient_rules
 from tests import golden
 from tests.unit.components.graph import ROOT, SECRET, Graph, failing, run_main, stack_config
 

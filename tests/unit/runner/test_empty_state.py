@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.runner.empty_state import preview_without_state
-from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
 

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import CONTINUE, STOP, RunOptions
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.components.planning import refresh_verdict
 from proxmox_swarm.providers.workarounds import silent_exit
@@ -15,7 +16,6 @@ from proxmox_swarm.runner.operations.up import up
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.runner.state_updates import PURGE, UNREFERENCED, record_option
-from proxmox_swarm.settings.run_options import CONTINUE, STOP, RunOptions
 from proxmox_swarm.state import Kind, Resource
 from proxmox_swarm.state.resource import SIGNATURE
 from proxmox_swarm.state.urn import DYNAMIC

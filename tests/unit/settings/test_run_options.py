@@ -1,6 +1,6 @@
 import pytest
 
-from proxmox_swarm.settings.run_options import RunOptions
+from proxmox_swarm.common.run_options import RunOptions
 
 
 def test_run_options_survive_a_round_trip_through_the_environment():

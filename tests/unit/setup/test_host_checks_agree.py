@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import pytest
 
 from proxmox_swarm.common.finding import Finding, refusals_in
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.components.planning.checks import stages
 from proxmox_swarm.host import claim
 from proxmox_swarm.operations import doctor
 from proxmox_swarm.providers.nodes.host_claim import HostClaimProvider
 from proxmox_swarm.runner.stack_settings import read_settings
 from proxmox_swarm.settings import edit
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from tests.unit.components.test_host_admission import INFO, MEMBER, PLAIN, SWARM
 from tests.unit.setup import test_hosts_add

@@ -24,6 +24,7 @@ from proxmox_swarm.cli.options import (
 )
 from proxmox_swarm.cli.output.json_output import JsonOption, print_json
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import with_lenient_rules
 from proxmox_swarm.notices import notice, receivers
 from proxmox_swarm.operations.context import enter_stack
 from proxmox_swarm.operations.plan import REFRESH, make_plan
@@ -33,7 +34,6 @@ from proxmox_swarm.plan.drift_date import with_drift_date
 from proxmox_swarm.plan.model import Plan
 from proxmox_swarm.runner.run import run_folder
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import with_lenient_rules
 
 app = typer.Typer()
 

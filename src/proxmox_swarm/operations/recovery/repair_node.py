@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.host.ssh.connection import wait_for_ssh
 from proxmox_swarm.project.inventory import read_inventory
@@ -21,7 +22,6 @@ from proxmox_swarm.runner.run import Confirm, Run, Say, lock_stack, refresh_stat
 from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import DataDisk, Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.engine.errors import NoManager

@@ -14,6 +14,7 @@ from pathlib import Path
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import counted
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.operations.plan import describe
 from proxmox_swarm.operations.stacks.selection import select_stacks
@@ -25,7 +26,6 @@ from proxmox_swarm.runner.operations.up import Report
 from proxmox_swarm.runner.operations.up import up as up_all
 from proxmox_swarm.runner.run import Confirm, Say
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind
 from proxmox_swarm.state.urn import pattern_of
 from proxmox_swarm.swarm.data import volume_names

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.common.steps import BOARD, progress_line
 from proxmox_swarm.runner import engine
 from proxmox_swarm.runner.backend_errors import BackendError, DamagedState
@@ -24,7 +25,6 @@ from proxmox_swarm.runner.scope import (
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Urn
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from proxmox_swarm.common import hints
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.common.steps import BOARD
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.runner import engine
@@ -18,7 +19,6 @@ from proxmox_swarm.runner.run import Run
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.secret_values import with_secret_values
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from proxmox_swarm.state.deploy_scope import DeployScope
 from proxmox_swarm.state.resource import Json

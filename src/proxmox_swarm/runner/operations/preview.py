@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.host.ssh.own_keys import has_key
 from proxmox_swarm.runner import machines, reachability, sessions, state_updates
 from proxmox_swarm.runner.declared import current_settings
@@ -18,7 +19,6 @@ from proxmox_swarm.runner.run import Say, say_excluded
 from proxmox_swarm.runner.scope import exclusions, protection, rebuilds, renamed_host, renamed_nodes
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.state.marker import with_recorded
 from proxmox_swarm.state.protection import removals

@@ -17,6 +17,7 @@ from itertools import chain
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import OperationError
 from proxmox_swarm.common.plural import form
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.common.steps import progress_line
 from proxmox_swarm.runner import attempts, engine, machines, state_updates
 from proxmox_swarm.runner.declared import current_settings, is_in_program
@@ -40,7 +41,6 @@ from proxmox_swarm.runner.scope.protection import Ask
 from proxmox_swarm.runner.secret_values import with_secret_values
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings.model import Settings
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from proxmox_swarm.state.marker import with_recorded
 from proxmox_swarm.state.protection import removals

@@ -8,8 +8,8 @@ from typing import IO
 import pytest
 
 from proxmox_swarm.cli.commands import plan
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.operations import plan as operation
-from proxmox_swarm.settings.run_options import RunOptions
 
 
 @pytest.fixture

@@ -9,9 +9,9 @@ import pytest
 from typer.testing import CliRunner
 
 from proxmox_swarm.cli.commands import plan as module
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.operations.plan import make_plan
 from proxmox_swarm.plan.render import NO_STATE
-from proxmox_swarm.settings.run_options import RunOptions
 
 ERROR = {"severity": "error", "message": "error: swarm:nodes: no such pool"}
 CREATED = {

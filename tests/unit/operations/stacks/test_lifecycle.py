@@ -15,10 +15,10 @@ from typer.testing import CliRunner
 from proxmox_swarm.cli.commands import stacks as commands
 from proxmox_swarm.cli.output import services_table
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.compose.compose import StackSpec
 from proxmox_swarm.operations.stacks import lifecycle as stacks
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.swarm.services.of_stack import StackService
 from proxmox_swarm.swarm.services.rollout.health import ServiceStatus
 from tests import golden

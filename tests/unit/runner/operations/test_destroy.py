@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.proxmox import endpoint
 from proxmox_swarm.proxmox.api.client import Guest, ProxmoxError
 from proxmox_swarm.proxmox.ownership import Marker
@@ -15,7 +16,6 @@ from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.operations import destroy as operation
 from proxmox_swarm.runner.operations.destroy import destroy
 from proxmox_swarm.runner.operations.refresh import refresh
-from proxmox_swarm.settings.run_options import RunOptions
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import DYNAMIC_PREFIX, PREFIX, VM, find, node_resources
 

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.proxmox.endpoint import PLACEHOLDER_TOKEN
 from proxmox_swarm.runner import machines
 from proxmox_swarm.runner.operations.preview import preview
-from proxmox_swarm.settings.run_options import RunOptions
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import VM, find, node_resources, references

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.proxmox.api.client import ProxmoxError
 from proxmox_swarm.runner import machines, reachability
 from proxmox_swarm.runner.operations.preview import Refresh, preview
 from proxmox_swarm.runner.stack import Stack
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import State
 from tests.unit.runner.fake_pulumi import FakePulumi
 from tests.unit.runner.states import node_resources

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.common.run_options import RunOptions
 from proxmox_swarm.proxmox.api.client import Guest
 from proxmox_swarm.runner import engine, machines
 from proxmox_swarm.runner.node_health import report_unreachable, unhealthy_nodes
@@ -20,7 +21,6 @@ from proxmox_swarm.runner.scope import exclusions
 from proxmox_swarm.runner.scope.exclusions import Exclusions
 from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.settings import Settings, load, read_stack_file
-from proxmox_swarm.settings.run_options import RunOptions
 from proxmox_swarm.state import Kind, State
 from tests import golden
 from tests.unit.runner.fake_pulumi import FakePulumi
