@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from proxmox_swarm.common.deadline import Deadline
 from proxmox_swarm.common.errors import CommandFailed, CommandTimeout
+from proxmox_swarm.common.meter import Meter
 from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.text import printable
 from proxmox_swarm.host import files, script
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 LOG_LINES = 30
 #: A shorter word of a secret is not redacted by itself, because that would make the log unreadable.
 _MIN_WORD = 6
-#: Seconds between two progress lines, and between two lines about the same step of a build.
+#: Seconds between two lines about a build, and between two lines about the same step.
 INTERVAL, SAME_STEP_INTERVAL = 5.0, 30.0
 #: Seconds to inspect an image. A store that only ``docker save`` can read takes that long for a large image.
 INSPECT_TIMEOUT = 600.0
@@ -53,21 +54,6 @@ class Files:
     stack: str
     service: str
     services: Sequence[str]
-
-
-class Meter:
-    """Reports the progress of a transfer of about ``total`` bytes every few seconds."""
-
-    def __init__(self, report: Report, doing: str, total: int) -> None:
-        self._report, self._doing, self._total, self._done = report, doing, total, 0
-        self._started = self._shown = time.monotonic()
-
-    def add(self, count: int) -> None:
-        """Count transferred bytes."""
-        self._done += count
-        if (now := time.monotonic()) - self._shown >= INTERVAL and max(self._done, self._total) >= 10**6:
-            self._shown, done, total = now, self._done / 1e6, max(self._done, self._total) / 1e6
-            self._report(f"{self._doing}, {done:.0f} of {total:.0f} MB, {done / (now - self._started):.1f} MB/s")
 
 
 def build(

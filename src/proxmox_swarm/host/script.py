@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import closing
 from functools import cache
 from importlib import resources
@@ -86,7 +86,7 @@ def run_script(
     python3, and the errors of :meth:`Connection.run`.
     """
     result = connection.run(ARGV, input=payload(name, args), sudo=sudo, timeout=timeout)
-    return _parse_result(connection, what, result.code, result.stdout, result.stderr)
+    return parse_result(connection, what, result.code, result.stdout, result.stderr)
 
 
 def run_feature(
@@ -106,41 +106,8 @@ def run_with_data(
     Returns the result and that output, without the newline between them.
     """
     result = connection.run(ARGV, input=payload(name, args) + data, sudo=True, timeout=timeout)
-    value = _parse_result(connection, what, result.code, result.stdout, result.stderr)
+    value = parse_result(connection, what, result.code, result.stdout, result.stderr)
     return value, result.stdout.rstrip(b"\n").rpartition(b"\n")[0]
-
-
-def run_with_output_of(
-    source: Connection,
-    argv: Sequence[str],
-    connection: Connection,
-    name: str,
-    args: dict[str, Any],
-    *,
-    what: str,
-    passed: Callable[[int], None],
-    say: Callable[[str], None],
-) -> Any:
-    """Run a remote program as root, like :func:`run_script`, and pipe the output of a command on ``source`` into it.
-
-    The command also runs as root. Its output is never stored, so it can have any size. ``passed`` and ``say`` are those of
-    :func:`proxmox_swarm.host.ssh.pipe.pipe`. Raises CommandFailed if either side fails, CommandTimeout if the transfer
-    stalls, and Unreachable.
-    """
-    from proxmox_swarm.host.ssh.pipe import pipe
-
-    receiver = connection.command(ARGV, sudo=True)
-    sent, received = pipe(
-        (source.target, source.command(argv, sudo=True)),
-        (connection.target, receiver),
-        payload(name, args),
-        passed,
-        say=say,
-    )
-    if sent[0] > 0:  # report the sender first: the receiver may have failed only because its input was incomplete
-        error = sent[1].decode(errors="replace").strip() or f"exit code {sent[0]}"
-        raise CommandFailed(what, target=str(source.target), cause=error)
-    return _parse_result(connection, what, *received)
 
 
 class RunningScript:
@@ -170,7 +137,7 @@ class RunningScript:
 
     def result(self) -> Any:
         """Wait for the program to exit and return its result. Raises CommandFailed, CommandTimeout, Unreachable."""
-        return _parse_result(self._connection, self._what, *self._run.finish())
+        return parse_result(self._connection, self._what, *self._run.finish())
 
 
 def start_script(
@@ -219,12 +186,13 @@ def _lines(connection: Connection, name: str, args: dict[str, Any], what: str) -
             *lines, rest = (rest + part).split(b"\n")
             yield from lines
         code, _, stderr = run.finish()
-        _parse_result(connection, what, code, b"null", stderr)
+        parse_result(connection, what, code, b"null", stderr)
     finally:
         run.close()
 
 
-def _parse_result(connection: Connection, what: str, code: int, stdout: bytes, stderr: bytes) -> Any:
+def parse_result(connection: Connection, what: str, code: int, stdout: bytes, stderr: bytes) -> Any:
+    """Return a program's result from its exit code and output. Raises CommandFailed."""
     if code != 0:
         error = stderr.decode(errors="replace").strip()
         last = error.splitlines()[-1] if error else f"exit code {code}"

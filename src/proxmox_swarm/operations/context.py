@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,9 +12,7 @@ from proxmox_swarm.common import hints, run_id
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.lab_directory import lab_directory
 from proxmox_swarm.providers.workarounds import file_backend
-from proxmox_swarm.runner import backend_url
 from proxmox_swarm.runner.backend import has_backend, require_backend
-from proxmox_swarm.runner.background import Background
 from proxmox_swarm.runner.environment import pulumi_home, use_environment, use_tools
 from proxmox_swarm.runner.project_file import require_optional
 from proxmox_swarm.runner.stack import Stack
@@ -55,25 +52,6 @@ def prepare_run(stack: str, say: Say, *, set_up: bool = False) -> Stack:
         require_backend(stack, Path.cwd(), terminal=sys.stdin.isatty(), set_up=set_up)
     run_id.share(os.environ)
     return prepare_pulumi(stack, say)
-
-
-@contextlib.contextmanager
-def exporting_ahead(name: str) -> Iterator[Background | None]:
-    """Download a remote state while the block loads modules and reads files. Yields None if that is not possible yet."""
-    export = None
-    with contextlib.suppress(CommandError, OSError):  # :func:`prepare_run` reports what is missing
-        if name != hints.LAB:
-            use_environment(name, environment := dict(os.environ))
-            if not backend_url.configured(Path.cwd(), environment).startswith("file://") and has_backend(
-                Path.cwd(), environment
-            ):
-                use_tools(environment)
-                export = Stack(name, Path.cwd(), environment).start("stack", "export")
-    try:
-        yield export
-    finally:
-        if export is not None:
-            export.close()
 
 
 def is_only_in_lab(stack: str) -> bool:

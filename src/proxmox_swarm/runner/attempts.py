@@ -1,4 +1,4 @@
-"""Start ``up`` or ``deploy`` anew after a wait for the lock, another run's change, or a short outage of the backend.
+"""Start ``up`` or ``deploy`` again after a wait for the lock, another run's change, or a short outage of the backend.
 
 Each attempt reads the settings and the state again, so no decision is based on what was true before the wait.
 """

@@ -9,7 +9,6 @@ from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlencode, urlsplit, urlunsplit
 
 from proxmox_swarm.common.errors import CommandError
-from proxmox_swarm.runner.stack_settings import top_level
 
 URL = "PULUMI_BACKEND_URL"
 #: Pulumi's PostgreSQL client reads this variable if the URL has no password.
@@ -31,6 +30,8 @@ def configured(project: Path, environment: Mapping[str, str]) -> str:
     """Return the URL that Pulumi uses, from the environment, Pulumi.yaml or the last login, or "" if there is none."""
     if url := environment.get(URL):
         return url
+    from proxmox_swarm.runner.stack_settings import top_level  # see early_export
+
     with suppress(CommandError, OSError, AttributeError):  # Pulumi reports an invalid file
         if url := (top_level(project / "Pulumi.yaml").get("backend") or {}).get("url"):
             return str(url)

@@ -12,6 +12,7 @@ import subprocess
 import sys
 from collections.abc import Callable, Mapping, MutableMapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from dotenv.parser import Binding, parse_stream
 from dotenv.variables import parse_variables
@@ -22,8 +23,9 @@ from proxmox_swarm.common.default_stack import config_home
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.common.plural import form
 from proxmox_swarm.runner import backend_url
-from proxmox_swarm.runner.project_file import uses_proxmox
-from proxmox_swarm.runner.stack import Stack
+
+if TYPE_CHECKING:
+    from proxmox_swarm.runner.stack import Stack
 
 #: Pulumi's default would create only a few VMs at a time, although most of that time is spent waiting.
 PARALLEL = "16"
@@ -152,6 +154,8 @@ def use_tools(
     environment.setdefault("PULUMI_PARALLEL", PARALLEL)
     tools, plugin = toolchain.locate(plugin=False), False
     if tools is None or (to_run and tools.pulumi_home_plugins is None):
+        from proxmox_swarm.runner.project_file import uses_proxmox  # see early_export
+
         plugin = to_run is not None and uses_proxmox(Path.cwd(), to_run)
         tools = toolchain.ensure(say, plugin=plugin) if say is not None else toolchain.locate(plugin=plugin)
     if tools is None:
@@ -168,6 +172,8 @@ def open_stack(name: str, project: Path) -> Stack:
 
     This uses the pinned CLI. An older one drops unknown fields from a state, such as the triggers that rebuild a VM.
     """
+    from proxmox_swarm.runner.stack import Stack  # see early_export
+
     use_tools(os.environ)
     return Stack(name, project, os.environ)
 

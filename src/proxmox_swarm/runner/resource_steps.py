@@ -10,7 +10,7 @@ from proxmox_swarm.common.effects import Effect, Topic
 from proxmox_swarm.common.steps import BOARD, LEAVING, Step, progress_line
 from proxmox_swarm.state import Kind, Resource, Urn
 from proxmox_swarm.state.resource import Json
-from proxmox_swarm.state.urn import DYNAMIC
+from proxmox_swarm.state.urn import DYNAMIC, PROXMOX
 
 #: The labels of a running and a finished step, by the last part of the resource's type and the operation.
 STEP_LABELS = {
@@ -46,32 +46,32 @@ NOUNS = {
     "GlusterVolume": "GlusterFS volume",
 }
 #: The nouns of the types whose steps are shown only while they run.
-MINOR_NOUNS = {
-    "AfterUp": "hook",
-    "Autolock": "autolock setting",
-    "BeforeJoin": "hook",
-    "CaRotation": "root CA",
-    "Claim": "reservation of the VM ID",
-    "Cluster": "swarm",
-    "ClusterSettings": "swarm settings",
-    "Departure": "membership in the swarm",
-    "External": "list of external objects",
-    "File": "VM image",
-    "FileLegacy": "cloud-init file",
-    "FirewallPeer": "firewall rules",
-    "FirstBoot": "first-boot settings",
-    "Generated": "generated value",
-    "Haresource": "HA entry",
-    "Harule": "HA rule",
-    "HostClaim": "reservation of the host",
-    "HostState": "host settings",
-    "Images": "built images",
-    "InSwarm": "hook",
-    "RestoredState": "Raft state",
-    "SavedState": "copy of the Raft state",
-    "TokenRotation": "join tokens",
-    "Undeclared": "list of undeclared nodes",
-    "Volumes": "list of volumes",
+MINOR_NOUNS: dict[str, str] = {
+    Kind.AFTER_UP: "hook",
+    Kind.AUTOLOCK: "autolock setting",
+    Kind.BEFORE_JOIN: "hook",
+    Kind.CA_ROTATION: "root CA",
+    Kind.CLAIM: "reservation of the VM ID",
+    Kind.CLUSTER: "swarm",
+    Kind.CLUSTER_SETTINGS: "swarm settings",
+    Kind.DEPARTURE: "membership in the swarm",
+    Kind.EXTERNAL: "list of external objects",
+    Kind.IMAGE: "VM image",
+    Kind.SNIPPET: "cloud-init file",
+    Kind.FIREWALL_PEER: "firewall rules",
+    Kind.FIRST_BOOT: "first-boot settings",
+    Kind.GENERATED: "generated value",
+    Kind.HA: "HA entry",
+    f"{PROXMOX}index/harule:Harule": "HA rule",
+    Kind.HOST_CLAIM: "reservation of the host",
+    Kind.HOST_STATE: "host settings",
+    Kind.IMAGES: "built images",
+    Kind.IN_SWARM: "hook",
+    Kind.RESTORED_STATE: "Raft state",
+    Kind.SAVED_STATE: "copy of the Raft state",
+    Kind.TOKEN_ROTATION: "join tokens",
+    Kind.UNDECLARED: "list of undeclared nodes",
+    Kind.VOLUMES: "list of volumes",
 }
 VERBS = {
     "create": ("creating", "created"),
@@ -150,7 +150,7 @@ class ResourceSteps:
         operation, kind, urn = metadata["op"].partition("-")[0], resource.short_type, resource.urn
         if resource.is_component or resource.is_builtin or _is_retained(metadata):
             return
-        noun = f"the {MINOR_NOUNS.get(kind) or noun_of(resource)}"
+        noun = f"the {MINOR_NOUNS.get(resource.type) or noun_of(resource)}"
         if operation == "refresh" and (kind in READS or kind in NOUNS):
             doing, result = READS.get(kind, f"reading {noun}"), ""
         elif operation in VERBS and self._changes:

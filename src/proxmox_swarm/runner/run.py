@@ -29,7 +29,7 @@ Say = Callable[[str], None]
 #: Asks the user for confirmation after the preview. Raises CommandError if the user declines.
 Confirm = Callable[[str], None]
 #: Seconds for which a run repeats a read of the state while the backend is unreachable.
-PATIENCE = 45.0
+READ_RETRY_TIMEOUT = 45.0
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ def lock_stack(
             stack.reading.ahead, pulumi_first = None, False
         sessions.end_session(record)
         temp_folder.remove(record)
-        stack.reading.patience, stack.reading.say = PATIENCE, say
+        stack.reading.retry_timeout, stack.reading.say = READ_RETRY_TIMEOUT, say
         is_remote = stack.state_folder() is None
         if (is_remote and not pulumi_first) or (not is_remote and stack.exists()):
             stack.reading.ahead = None
@@ -185,7 +185,7 @@ def _unlocked_after_failure(stack: Stack) -> Iterator[None]:
         yield
     except (interrupts.Terminated, BackendError) as error:
         if not isinstance(error, BackendError) or error.in_run:
-            stack.reading.patience = 0
+            stack.reading.retry_timeout = 0
             with suppress(CommandError):
                 killed_run.release_lock(stack)
         raise

@@ -54,7 +54,7 @@ class Reading:
     """How a command reads its stack's state. The copies of a :class:`Stack` share it."""
 
     #: Seconds for which a failing read is repeated. It is always repeated once.
-    patience: float = 0.0
+    retry_timeout: float = 0.0
     #: Receives a line when a read starts to wait for the backend.
     say: Callable[[str], None] = lambda _: None
     #: An export that was started early, for the next read.
@@ -118,7 +118,7 @@ class Stack:
         self, command: list[str], folder: Path, environment: Mapping[str, str]
     ) -> subprocess.CompletedProcess[str]:
         """Run a command that is safe to repeat, until the backend responds. Raises BackendError."""
-        deadline, is_first = Deadline.after(self.reading.patience), True
+        deadline, is_first = Deadline.after(self.reading.retry_timeout), True
         while True:
             try:
                 result = sessions.run(command, folder, environment, READ_TIMEOUT, **sessions.CAPTURED)

@@ -163,13 +163,3 @@ def test_a_build_of_other_sources_stops_an_abandoned_one(builder):
         not any(builder.server.folder.glob("proxmox-swarm-build-*"))
         and not Path("/proc", builder.started()[0]).exists()
     )
-
-
-def test_progress_has_the_megabytes_and_the_rate_and_is_rare(monkeypatch):
-    said, times = [], iter([0, 1, 6, 7])
-    monkeypatch.setattr(images, "time", type("Clock", (), {"monotonic": lambda: next(times)}))
-    meter = images.Meter(said.append, "copying to n1", 200 * 10**6)
-    for _ in range(3):
-        meter.add(60 * 10**6)
-    golden.check(said, "120", "200", "20.0")
-    assert len(said) == 1

@@ -15,12 +15,13 @@ from pathlib import Path
 
 import pytest
 
+from proxmox_swarm.common import meter
 from proxmox_swarm.common.errors import CommandFailed, ConnectionBroke
 from proxmox_swarm.host import script
 from proxmox_swarm.host.remote import volume_data as remote
 from proxmox_swarm.host.ssh import direct_pipe
 from proxmox_swarm.host.ssh.connection import Connection
-from proxmox_swarm.swarm.transfer import meter, volume_data
+from proxmox_swarm.swarm.transfer import volume_data
 from proxmox_swarm.swarm.transfer.volume_data import SSH_DATA, DataPath
 from tests import golden
 from tests.unit.host.ssh_server import Server

@@ -73,15 +73,15 @@ def test_only_the_engines_own_errors_count_as_the_backends(message: str, is_back
     assert (backend_errors.cause_in_diagnostic(message) is not None) == is_backend
 
 
-def test_a_read_is_repeated_within_its_patience(tmp_path: Path) -> None:
+def test_a_read_is_repeated_within_its_retry_timeout(tmp_path: Path) -> None:
     stack, said = scripted(tmp_path, UNREAD, UNREAD, UNREAD, '{"deployment": {"a": 1}}'), []
-    stack.reading.patience, stack.reading.say = 45, said.append
+    stack.reading.retry_timeout, stack.reading.say = 45, said.append
     assert stack.deployment() == {"a": 1}
     golden.check(said, volatile=r"\b4\d\b")
 
 
 @pytest.mark.parametrize(("response", "unused"), [(UNREAD, 1), (DENIED, 2)], ids=["refused", "denied"])
-def test_without_patience_a_read_is_repeated_once_unless_it_was_denied(
+def test_without_retry_timeout_a_read_is_repeated_once_unless_it_was_denied(
     tmp_path: Path, response: str, unused: int
 ) -> None:
     with golden.raises(BackendError, "s3://state"):

@@ -44,12 +44,12 @@ def deploy_command(
         text_to_stderr(as_json=as_json),
         showing("deploy", name, lambda: hints.command(stack, "deploy", name, *options)),
     ):
-        from proxmox_swarm.operations.context import exporting_ahead
+        from proxmox_swarm.runner.early_export import exporting_ahead
 
-        wait = seconds(stack, lock_timeout)
         with nullcontext() if confirm or dry_run or variables else exporting_ahead(stack) as ahead:
             from proxmox_swarm.operations.stacks.deploy import deploy
 
+            wait = seconds(stack, lock_timeout)
             plan = deploy(stack, name, variables, say, confirm, dry_run=dry_run, wait=wait, ahead=ahead)
     if as_json:
         from proxmox_swarm.plan.render import as_data

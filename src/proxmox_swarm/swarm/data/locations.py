@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
 from proxmox_swarm.common.errors import OperationError
+from proxmox_swarm.common.outage import LINK
 from proxmox_swarm.host.storage import PathFacts
 from proxmox_swarm.host.target import Target
 from proxmox_swarm.swarm.data import mounts, volume_names
@@ -103,7 +105,9 @@ def ask_each(nodes: Sequence[Target], ask: Callable[[Target], T], timeout: float
         except OperationError:
             return None
 
-    answers = map_with_timeout(answer, nodes, timeout)
+    started, answers = time.monotonic(), map_with_timeout(answer, nodes, timeout)
+    if any(found is None for found in answers) and LINK.check().result().was_down_since(started):
+        answers = map_with_timeout(answer, nodes, timeout)  # The link was silent, not the nodes.
     return {node.node: found for node, found in zip(nodes, answers, strict=True) if found is not None}
 
 

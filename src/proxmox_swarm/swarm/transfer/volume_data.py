@@ -12,7 +12,8 @@ from typing import Any, Protocol
 from proxmox_swarm.common.meter import Meter, format_size
 from proxmox_swarm.common.outage import repeatable
 from proxmox_swarm.common.plural import counted
-from proxmox_swarm.host.script import run_script, run_with_output_of, run_with_progress
+from proxmox_swarm.host.piped_script import run_with_output_of
+from proxmox_swarm.host.script import run_script, run_with_progress
 from proxmox_swarm.host.ssh.connection import connect
 from proxmox_swarm.host.target import Target
 

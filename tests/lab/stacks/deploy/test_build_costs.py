@@ -140,7 +140,7 @@ def test_the_same_content_in_another_stack_only_gets_a_name_and_is_removed_with_
 def test_an_upload_survives_an_outage(swarm, fault):
     new_asset(swarm, "large", 20)
     write(swarm, "shop", {"app/Dockerfile": dockerfile(10), "app/app.txt": f"upload {fault}"})
-    done = swarm.interrupted("deploy shop --yes", getattr(swarm.link, fault), when=" MB/s")
+    done = swarm.interrupted("deploy shop --yes", getattr(swarm.link, fault), when="iB/s")
     assert done.returncode == 0 and re.search(rf"{BUILDER}, \d+ of 20 MB", done.stdout)
     assert_runs(swarm, f"upload {fault}")
     assert_nothing_is_left(swarm)
@@ -171,7 +171,7 @@ def test_a_copy_survives_an_outage(swarm, fault):
     )
     on(swarm, BUILDER, "tc qdisc add dev eth0 root tbf rate 30mbit burst 256k latency 100ms")
     try:
-        done = swarm.interrupted("deploy shop --yes", getattr(swarm.link, fault), when=" MB/s")
+        done = swarm.interrupted("deploy shop --yes", getattr(swarm.link, fault), when="iB/s")
     finally:
         on(swarm, BUILDER, "tc qdisc del dev eth0 root")
     assert done.returncode == 0

@@ -15,6 +15,7 @@ from proxmox_swarm.host.ssh import pool
 from proxmox_swarm.host.ssh.connection import _WRITE, connect
 from proxmox_swarm.host.storage import read_paths
 from proxmox_swarm.proxmox.api.transport import Session
+from proxmox_swarm.swarm.data.locations import ask_each
 from proxmox_swarm.swarm.engine.client import Engine
 from proxmox_swarm.swarm.engine.errors import NoManager
 from proxmox_swarm.swarm.engine.managers import Swarm
@@ -165,3 +166,9 @@ def test_after_a_reset_only_a_read_from_proxmox_is_repeated(api):
     with pytest.raises(requests.ConnectionError):
         api.send("POST")
     assert api.requests == 4
+
+
+def test_nodes_that_were_silent_only_during_an_outage_are_asked_again(server, blackhole):
+    host = connect(server.target(), 10)
+    blackhole.start(2, server)
+    assert ask_each([server.target()], lambda _: host.run(["true"], timeout=10).code, timeout=1.5) == {"n1": 0}
