@@ -105,9 +105,12 @@ def ask_each(nodes: Sequence[Target], ask: Callable[[Target], T], timeout: float
         except OperationError:
             return None
 
-    started, answers = time.monotonic(), map_with_timeout(answer, nodes, timeout)
-    if any(found is None for found in answers) and LINK.check().result().was_down_since(started):
-        answers = map_with_timeout(answer, nodes, timeout)  # The link was silent, not the nodes.
+    for _ in range(2):
+        started = time.monotonic()
+        answers = map_with_timeout(answer, nodes, timeout)
+        # After an outage, the link was silent and not the nodes.
+        if all(found is not None for found in answers) or not LINK.check().result().was_down_since(started):
+            break
     return {node.node: found for node, found in zip(nodes, answers, strict=True) if found is not None}
 
 
