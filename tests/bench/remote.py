@@ -13,6 +13,7 @@ from pathlib import Path
 
 from proxmox_swarm.lab import Lab
 from tests.bench import outcome, stack
+from tests.lab.hosts.fleet import Fleet
 from tests.lab.link import MIB, Traffic, command, remote_project
 from tests.lab.project import ADDRESS, MANAGERS
 from tests.lab.stacks.deploy.support import MANAGER, WORKERS, docker, nodes_of, write
@@ -52,6 +53,7 @@ class Bench:
         self.swarm, self.rounds, self.version = swarm, rounds, 0
         self.stacks, self.nodes = {}, {}
         self.costs = {}
+        self.services = lambda: docker(swarm, "service ls --format {{.Name}}")
 
     def measure(self, argv):
         swarm, memory = self.swarm, 0
@@ -149,7 +151,7 @@ class Bench:
         before = len(json.dumps(self.swarm.state()))
         self.declare(**{f"many{number}": {"file": "stacks/many/compose.yaml"} for number in numbers})
         cost, count = self.measure(command("up --yes")), len(numbers) * SERVICES
-        assert docker(self.swarm, "service ls --format {{.Name}}").count("many") == count
+        assert self.services().count("many") == count
         growth = (len(json.dumps(self.swarm.state())) - before) / count
         self.up(**{f"many{number}": None for number in numbers})
         return cost, growth
@@ -173,6 +175,18 @@ def cluster():
             Lab(Path(lab)).down()
 
 
+def services_on_hosts():
+    """Create 200 services on existing hosts. Their state lacks the encrypted first-boot files, which do not compress."""
+    with cluster() as swarm:
+        bench, fleet = Bench(swarm, 1), Fleet(swarm, swarm.project)
+        fleet.add(hosts := {f"host-{number}": f"192.168.4.{200 + number}" for number in range(3)})
+        nodes = {name: fleet.entry(name, role="worker") for name in hosts}
+        nodes["host-0"]["role"] = "manager"
+        bench.services = lambda: fleet.ssh("host-0", "docker service ls --format {{.Name}}")
+        bench.grow([], nodes)
+        return bench.add_services(range(STACKS))[0]
+
+
 def main(args):
     """Time, bytes and memory at 40 ms and 20 Mbit/s, with the state in S3."""
     with cluster() as swarm:
@@ -190,6 +204,7 @@ def main(args):
             more[name]["pool"] = "app"
         bench.grow(ALL_NODES, more)
         _, large = bench.add_services(range(1))
+    on_hosts = bench.costs["`up` that creates 200 services on existing hosts"] = services_on_hosts()
     print("| Command | Time | Nodes and API | State, up | State, down | Peak memory |\n|---|---|---|---|---|---|")
     for name, cost in bench.costs.items():
         sizes = (
@@ -202,5 +217,6 @@ def main(args):
     print(f"its time against a deployment without a build: {against_no_build:.2f} (aim 1.5)")
     print(f"`volumes move` of 1 GiB: {move_bytes / MIB:.1f} MiB (aim 5)")
     print(f"`deploy` of one line against Docker: {against_docker:.2f} (aim 1.5)")
-    print(f"state uploaded while creating 200 services: {many.traffic.state_up / MIB:.1f} MiB (aim 25)")
+    uploads = f"{many.traffic.state_up / MIB:.1f} MiB, on existing hosts {on_hosts.traffic.state_up / MIB:.1f}"
+    print(f"state uploaded while creating 200 services: {uploads} (aim 25)")
     print(f"state for each service: {large:.0f} bytes on 20 nodes, {small:.0f} on 3, {large / small:.2f} (aim 1.2)")

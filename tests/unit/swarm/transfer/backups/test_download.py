@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
+from proxmox_swarm.common import meter
 from proxmox_swarm.common.errors import CommandError, ConnectionBroke, OperationError
 from proxmox_swarm.host.ssh import pool
-from proxmox_swarm.swarm.transfer import meter
 from proxmox_swarm.swarm.transfer.backups import download
 from proxmox_swarm.swarm.transfer.backups.selection import Restore
 from tests import golden
