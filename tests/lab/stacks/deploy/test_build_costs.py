@@ -141,7 +141,7 @@ def test_an_upload_survives_an_outage(swarm, fault):
     new_asset(swarm, "large", 20)
     write(swarm, "shop", {"app/Dockerfile": dockerfile(10), "app/app.txt": f"upload {fault}"})
     done = swarm.interrupted("deploy shop --yes", getattr(swarm.link, fault), when="iB/s")
-    assert done.returncode == 0 and re.search(rf"{BUILDER}, \d+ of 20 MB", done.stdout)
+    assert done.returncode == 0 and re.search(rf"{BUILDER}, [\d.]+ MiB of 19.1 MiB", done.stdout)
     assert_runs(swarm, f"upload {fault}")
     assert_nothing_is_left(swarm)
 
