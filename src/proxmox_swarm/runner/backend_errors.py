@@ -15,6 +15,7 @@ from pathlib import Path
 
 from proxmox_swarm.common import hints, manual
 from proxmox_swarm.common.errors import CommandError
+from proxmox_swarm.providers.workarounds import file_backend
 
 #: What Pulumi reports if it could not write the state.
 _SAVING = r"failed to save snapshot|writing snapshot|An IO error occurred while writing"
@@ -91,7 +92,7 @@ def is_damage(cause: str) -> bool:
 
 def damaged(stack: str, project: str, backend: str, problem: str, folder: Path | None) -> DamagedState:
     """Return the error that leads from an unusable state file to its backup. ``folder`` is that of a file backend."""
-    files = f".pulumi/stacks/{project}"
+    files = file_backend.checkpoint(Path(), project, stack).parent
     if folder and (backup := _newest_backup(folder, project, stack)):
         state = folder / files / f"{stack}.json{backup.name.rpartition('.json')[2].removesuffix('.bak')}"
         steps = f"Run `{shlex.join(['cp', str(backup), str(state)])}`"
@@ -110,7 +111,7 @@ def damaged(stack: str, project: str, backend: str, problem: str, folder: Path |
 def _newest_backup(folder: Path, project: str, stack: str) -> Path | None:
     """Return the newest complete copy of a state in a file backend. On a full disk, Pulumi truncates the copies too."""
     copies = [
-        *(folder / ".pulumi" / "stacks" / project).glob(f"{stack}.json*.bak"),
+        *(file_backend.checkpoint(folder, project, stack).parent).glob(f"{stack}.json*.bak"),
         *(folder / ".pulumi" / "history" / project / stack).glob("*.checkpoint.json*"),
     ]
     for file in sorted(copies, key=lambda file: file.stat().st_mtime_ns, reverse=True):
@@ -128,7 +129,8 @@ def emptied(stack: str, project: str, backend: str) -> DamagedState:
     return DamagedState(
         f"the state of stack {stack} in the backend {without_credentials(backend)} is empty, but the stack was deployed "
         f"and never destroyed. Nothing was deployed. In the backend, copy the newest .checkpoint file in "
-        f".pulumi/history/{project}/{stack} to .pulumi/stacks/{project}/{stack}.json.gz, then run `{hints.up(stack)}`; see "
+        f".pulumi/history/{project}/{stack} to {file_backend.checkpoint(Path(), project, stack)}.gz, "
+        f"then run `{hints.up(stack)}`; see "
         f"{manual.page('state#restore-a-damaged-state')}. To start with an empty state instead, run "
         f"`{hints.pulumi(stack, 'stack', 'rm', '--preserve-config')}`"
     )

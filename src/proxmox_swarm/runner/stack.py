@@ -274,7 +274,7 @@ class Stack:
         now = self._state_in_file()
         if now is None and time.time() - when >= (FRESH if fresh is None else fresh):
             now = self.deployment()
-        if now is not None and any(before.get(key) != now.get(key) for key in ("resources", "pending_operations")):
+        if now is not None and not State(before).has_records_of(State(now)):
             raise lock.StateChanged(self.name)
 
     def require_never_deployed(self) -> None:

@@ -127,6 +127,11 @@ class State:
     def _operations(self) -> list[Json]:
         return self.deployment.get("pending_operations") or []
 
+    def has_records_of(self, other: State) -> bool:
+        """Return whether both states have the same resources and pending operations."""
+        mine, theirs = ([resource.record for resource in state.resources] for state in (self, other))
+        return mine == theirs and self._operations == other._operations
+
     def all(self, view: type[R]) -> list[R]:
         """Return the resources that have a view such as ``RecordedVm``."""
         return [resource for resource in self.resources if isinstance(resource, view)]

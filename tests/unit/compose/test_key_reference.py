@@ -251,6 +251,7 @@ def too_new(docker) -> set[str]:
 @pytest.fixture
 def read(project):
     project.put("stacks/shop/a.env", "A='1'\n")
+    project.put("stacks/shop/.dockerignore", "*\n")
     project.put("stacks/shop/b.env", "B=2\n")
     project.put("stacks/shop/base.yaml", "services: {base: {image: nginx, user: '2'}}")
     return lambda text: project.read(text, "compose", TEXT="text")

@@ -108,8 +108,11 @@ def test_the_api_version_is_negotiated_only_if_the_default_is_unsupported(
 def test_concurrent_threads_negotiate_the_api_version_of_an_older_engine(engine: Engine, docker: FakeDocker) -> None:
     docker.api_range = ("1.24", "1.45")
     docker.barrier = threading.Barrier(3, timeout=20)
+    docker.answers |= {
+        f"GET /nodes/{name}": (200, json.dumps({"ID": name})) for name in "abc"
+    }  # equal reads are shared
     with ThreadPoolExecutor(3) as threads:
-        assert list(threads.map(lambda _: engine.info(), range(3))) == [local_swarm(INFO)] * 3
+        assert [node.id for node in threads.map(engine.node, "abc")] == ["a", "b", "c"]
 
 
 def test_a_service_is_never_written_without_a_placement(engine: Engine, docker: FakeDocker) -> None:

@@ -33,6 +33,12 @@ def parser(program: str) -> Any:
     return command_of(program)
 
 
+@pytest.fixture(autouse=True)
+def _no_stack_is_set_up(monkeypatch, tmp_path):
+    """Parsing chooses the default stack, and other tests set up `prod` in the session's home."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+
+
 def parsed(words: list[str]) -> Any:
     """Parse a command line without running it. Raises ``SystemExit`` or the parser's error if it is invalid."""
     context = parser(words[0]).make_context(words[0], words[1:])

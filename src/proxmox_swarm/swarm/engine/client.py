@@ -130,7 +130,8 @@ class Engine:
         return [Task(one) for one in self._list("/tasks", filters=json.dumps(dict(filters)))]
 
     def services(self, filters: Mapping[str, list[str]] | None = None) -> list[Service]:  # noqa: D102
-        return [Service(one) for one in self._list("/services", filters=json.dumps(dict(filters or {})))]
+        query = {"filters": json.dumps(dict(filters))} if filters else {}
+        return [Service(one) for one in self._list("/services", **query)]
 
     def service(self, service_id: str) -> Service:  # noqa: D102
         return Service(self._get(f"/services/{service_id}"))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
@@ -11,6 +10,7 @@ from typer.testing import CliRunner
 from proxmox_swarm.cli import main
 from proxmox_swarm.common.errors import CommandError
 from proxmox_swarm.operations.stacks import move as command
+from proxmox_swarm.runner.stack import Stack
 from proxmox_swarm.state.inventory import Inventory
 from proxmox_swarm.swarm.transfer.move.request import Request
 from tests import golden
@@ -21,7 +21,7 @@ from tests.unit.operations.stacks.cluster import cluster  # noqa: F401
 def moves(cluster, monkeypatch, tmp_path):  # noqa: F811
     """The requests that reach the procedure, each with the names of the nodes that it can connect to."""
     found = []
-    stack = SimpleNamespace(name="prod", project=tmp_path, exists=lambda: False)
+    stack = Stack("prod", tmp_path, {"PULUMI_BACKEND_URL": f"file://{tmp_path}"})
     monkeypatch.setattr(command, "read_declaration", lambda *_: cluster.declared)
     monkeypatch.setattr(command, "open_stack", lambda *_: stack)
     monkeypatch.setattr(command.procedure, "move", lambda _, hosts, r, say: found.append((r, [h.node for h in hosts])))
@@ -69,5 +69,5 @@ def test_nodes_come_from_the_state_and_the_labels_from_the_settings(cluster, mov
 def test_a_move_holds_the_lock_of_the_stack(moves, monkeypatch, tmp_path):
     request = Request("prod", "data", "d")
     monkeypatch.setattr(command.procedure, "move", lambda *_: command.move(tmp_path, request, print))
-    with golden.raises(CommandError, "prod", "another run"):
+    with golden.raises(CommandError, "prod", "another run", volatile=r"(?<=process )\d+"):
         command.move(tmp_path, request, print)

@@ -25,7 +25,7 @@ class Shop(Stack):
     """Deploys to the fake swarm, and has the state that `up` would leave."""
 
     def __init__(self, site):
-        super().__init__("prod", site.declared.project, {})
+        super().__init__("prod", site.declared.project, {"PULUMI_BACKEND_URL": "file://state"})
         self.site, self.world = site, site.world
         self.swarm = Swarm(self.world.targets(*"abc"), site.swarm.id, self.world)
         self.engine = self.world.engine(self.world.target("a"))
